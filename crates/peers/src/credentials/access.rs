@@ -123,7 +123,7 @@ impl Access {
             changes: Changes::new(),
             changed: watch::Sender::default(),
             ledger: Ledger::default(),
-            permits: Permits::new(),
+            permits: Permits::default(),
         }
     }
 

@@ -57,6 +57,7 @@ struct Entry {
     is_due: bool,
 }
 
+#[derive(Default)]
 pub(super) struct Permits {
     entries: Mutex<BTreeMap<Question, Entry>>,
     due: Notify,
@@ -65,14 +66,6 @@ pub(super) struct Permits {
 }
 
 impl Permits {
-    pub(super) fn new() -> Self {
-        Self {
-            entries: Mutex::default(),
-            due: Notify::new(),
-            changes: Changes::new(),
-        }
-    }
-
     /// Returns the latest verdict. A new question is queued for the servers.
     pub(super) fn look_up(&self, question: &Question) -> Permit {
         let mut entries = self.entries.lock();

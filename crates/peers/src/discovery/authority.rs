@@ -4,7 +4,7 @@ use {
     super::gate::Gate,
     crate::{
         peer::{Life, PeerEntry, SignedPeerEntry},
-        util::{NetworkId, PeerId},
+        util::{NetworkId, PeerId, push_bounded},
     },
     iroh::{SecretKey, Signature as IrohSignature},
     mosaik_primitives::{Digest, codec, time::UnixMillis},
@@ -29,12 +29,9 @@ type Recent = VecDeque<(Digest, Arc<SignedPeerEntry>)>;
 pub(super) struct Keys {
     secret: SecretKey,
     network: NetworkId,
-    /// Recently verified entries in decoded form. The catalog state machine outputs entries as
-    /// raw bytes, and this cache avoids decoding them a second time.
-    recent: Arc<Mutex<Recent>>,
+    verified: Verified,
     heads: Mutex<HeadCache>,
     life: Life,
-    other_life: Foreign,
     gate: Gate,
 }
 
@@ -68,8 +65,10 @@ impl HeadCache {
 type Foreign = Arc<Mutex<Option<Arc<SignedPeerEntry>>>>;
 
 /// Gives access to the entries that [`Keys`] has verified.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Verified {
+    /// Recently verified entries in decoded form. The catalog state machine outputs entries as
+    /// raw bytes, and this cache avoids decoding them a second time.
     recent: Arc<Mutex<Recent>>,
     other_life: Foreign,
 }
@@ -81,17 +80,13 @@ impl Keys {
         life: Life,
         gate: Gate,
     ) -> (Self, Verified) {
-        let verified = Verified {
-            recent: Arc::default(),
-            other_life: Arc::default(),
-        };
+        let verified = Verified::default();
         let keys = Self {
             secret,
             network,
-            recent: Arc::clone(&verified.recent),
+            verified: verified.clone(),
             heads: Mutex::default(),
             life,
-            other_life: Arc::clone(&verified.other_life),
             gate,
         };
         (keys, verified)
@@ -127,7 +122,7 @@ impl Authority for Keys {
         let digest = Digest::hash(entry);
         // Use cached results only if no ticket is required, since tickets can become invalid.
         if self.gate.is_open() {
-            if let Some(known) = find(&self.recent.lock(), &digest) {
+            if let Some(known) = find(&self.verified.recent.lock(), &digest) {
                 return Ok(head(known));
             }
             let known = self.heads.lock().get(&digest);
@@ -143,18 +138,14 @@ impl Authority for Keys {
         }
         self.heads.lock().put(digest, head);
         if *signed.id() == self.secret.public() && signed.life() != self.life {
-            *self.other_life.lock() = Some(Arc::clone(&signed));
+            *self.verified.other_life.lock() = Some(Arc::clone(&signed));
         }
-        let mut recent = self.recent.lock();
-        if recent.len() == RECENT_CAPACITY {
-            recent.pop_front();
-        }
-        recent.push_back((digest, signed));
+        self.verified.remember(digest, signed);
         Ok(head)
     }
 
     fn topics(&self, entry: &[u8]) -> Vec<Topic> {
-        if let Some(known) = find(&self.recent.lock(), &Digest::hash(entry)) {
+        if let Some(known) = find(&self.verified.recent.lock(), &Digest::hash(entry)) {
             return known.topics();
         }
         // Skip the signature check, because a copy of this entry has already been verified.
@@ -180,10 +171,7 @@ impl Verified {
 
     pub(super) fn remember(&self, digest: Digest, entry: Arc<SignedPeerEntry>) {
         let mut recent = self.recent.lock();
-        if recent.len() == RECENT_CAPACITY {
-            recent.pop_front();
-        }
-        recent.push_back((digest, entry));
+        push_bounded(&mut recent, (digest, entry), RECENT_CAPACITY);
     }
 
     /// Takes the entry that another process signed with this node's key, if one has arrived.

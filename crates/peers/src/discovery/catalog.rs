@@ -120,18 +120,16 @@ impl Catalog {
     /// All peers but the local one, each with its round-trip time.
     pub(crate) fn infos(
         &self,
-        rtt: impl Fn(&PeerId) -> Option<Duration>,
+        rtt: impl Fn(&PeerId) -> Option<Duration> + Copy,
     ) -> impl Iterator<Item = PeerInfo> {
-        let of = Arc::new(rtt);
-        let signed_rtt = Arc::clone(&of);
         let signed = self
             .signed
             .iter()
-            .map(move |(peer, entry)| PeerInfo::signed(Arc::clone(entry), signed_rtt(peer)));
+            .map(move |(peer, entry)| PeerInfo::signed(Arc::clone(entry), rtt(peer)));
         let unsigned = self
             .unsigned
             .iter()
-            .map(move |(peer, entry)| PeerInfo::unsigned(Arc::clone(entry), of(peer)));
+            .map(move |(peer, entry)| PeerInfo::unsigned(Arc::clone(entry), rtt(peer)));
         signed.chain(unsigned)
     }
 

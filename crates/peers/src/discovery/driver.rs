@@ -13,7 +13,7 @@ use {
     },
     crate::{
         transport::links::LinkEvent,
-        util::{Backoff, PeerId},
+        util::{Backoff, PeerId, random_u64},
     },
     bytes::Bytes,
     futures::StreamExt,
@@ -151,8 +151,7 @@ impl Driver {
         // Hold each message's memory permit until its input has been handled.
         let mut reservations = Vec::with_capacity(inputs.capacity());
         let mut next = Some(first);
-        while let Some(arrived) = next {
-            let (input, reservation) = arrived.into_parts();
+        while let Some(Arrived { input, reservation }) = next {
             inputs.push(input);
             reservations.push(reservation);
             next = (inputs.len() < MAX_BATCH)
@@ -235,27 +234,27 @@ impl Driver {
 
     fn on_timer(&mut self, timers: &mut Timers) {
         let now = Instant::now();
-        if timers.duplicate_check.is_some_and(|at| at <= now) {
-            timers.duplicate_check = None;
+        if timers.duplicate_check.take_if(|at| *at <= now).is_some() {
             self.state.duplicate_check_timed_out();
         }
         if let Some(peers) = self.joins.take_due(now) {
             self.gossip.join(peers);
             timers.rejoin = now + REJOIN_MIN;
         }
-        if timers.forget_consumers.is_some_and(|at| at <= now) {
-            timers.forget_consumers = None;
+        if timers.forget_consumers.take_if(|at| *at <= now).is_some() {
             self.state.forget_consumers();
         }
-        if timers.return_after_yielding.is_some_and(|at| at <= now) {
-            timers.return_after_yielding = None;
+        if timers
+            .return_after_yielding
+            .take_if(|at| *at <= now)
+            .is_some()
+        {
             self.state.return_after_yielding();
         }
         if timers.forget_duplicate.take_if(|at| *at <= now).is_some() {
             self.state.forget_duplicate();
         }
-        if timers.publish.is_some_and(|at| at <= now) {
-            timers.publish = None;
+        if timers.publish.take_if(|at| *at <= now).is_some() {
             self.state.publish();
         }
         if self.is_alone() && timers.rejoin <= now {
@@ -441,10 +440,5 @@ pub(super) fn random_unit() -> f64 {
 
 /// Returns a random number below `bound`, which must not be zero. Not for cryptographic use.
 pub(super) fn random_below(bound: usize) -> usize {
-    let random = mosaik_primitives::Digest::random();
-    let (bytes, _) = random
-        .as_bytes()
-        .split_first_chunk()
-        .expect("a digest has eight bytes");
-    (u64::from_le_bytes(*bytes) % bound as u64) as usize
+    (random_u64() % bound as u64) as usize
 }

@@ -124,7 +124,7 @@ impl Discovery {
         let (transport, arrivals) = Transport::start(links, Arc::clone(&state));
         let bootstrap = config.bootstrap_peers_ids();
         let (gossip, neighbor_events) =
-            Gossip::start(links, &endpoint, &transport, Arc::clone(&state), Vec::new());
+            Gossip::start(links, &endpoint, &transport, Arc::clone(&state));
         let (calls, wanted) = mpsc::channel(SUSPECT_QUEUE_CAPACITY);
         let driver = Driver {
             state: Arc::clone(&state),

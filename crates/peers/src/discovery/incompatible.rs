@@ -8,7 +8,10 @@
 
 use {
     super::Discovery,
-    crate::{transport::IncompatiblePeer, util::PeerId},
+    crate::{
+        transport::IncompatiblePeer,
+        util::{PeerId, push_bounded},
+    },
     core::{
         sync::atomic::{AtomicBool, Ordering::Relaxed},
         time::Duration,
@@ -48,10 +51,7 @@ impl Vouched {
     pub(super) fn add_seed(&self, peer: PeerId) {
         let mut seeds = self.seeds.lock();
         seeds.retain(|seed| *seed != peer);
-        if seeds.len() == MAX_SEEDS {
-            seeds.pop_front();
-        }
-        seeds.push_back(peer);
+        push_bounded(&mut seeds, peer, MAX_SEEDS);
     }
 
     #[cfg(unix)]

@@ -52,12 +52,10 @@ impl LocalEntry {
 
     /// Raises the entry's version above `version`, which another process signed with the same key.
     pub(super) fn supersede(&mut self, version: PeerEntryVersion) {
-        let entry = self
-            .entry
-            .take()
-            .expect("the entry is only absent during an update");
-        let newest = entry.update_version().max(version);
-        self.entry = Some(entry.succeeding(newest));
+        self.update(|entry| {
+            let newest = entry.update_version().max(version);
+            entry.succeeding(newest)
+        });
     }
 
     pub(super) fn uptime(&self) -> Duration {

@@ -4,7 +4,11 @@
 //! therefore probe the candidates that it has not subscribed to.
 
 use {
-    crate::{discovery::Discovery, peer::PeerInfo, util::PeerId},
+    crate::{
+        discovery::Discovery,
+        peer::PeerInfo,
+        util::{PeerId, sleep_until_some},
+    },
     core::{convert::Infallible, time::Duration},
     futures::{StreamExt, future::BoxFuture, stream::FuturesUnordered},
     std::collections::HashMap,
@@ -61,15 +65,9 @@ impl Measuring {
     pub(crate) async fn run(&mut self) -> Infallible {
         loop {
             let next = self.start_due();
-            let next = async {
-                match next {
-                    Some(at) => tokio::time::sleep_until(at).await,
-                    None => std::future::pending().await,
-                }
-            };
             tokio::select! {
                 Some(()) = self.in_flight.next() => {}
-                () = next => {}
+                () = sleep_until_some(next) => {}
             }
         }
     }

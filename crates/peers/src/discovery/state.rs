@@ -24,7 +24,7 @@ use {
     },
     crate::{
         peer::{PeerEntry, PeerInfo, SignedPeerEntry, consumed::Consumers},
-        util::{PeerId, label},
+        util::{PeerId, label, random_u64},
     },
     bytes::Bytes,
     clock::Clock,
@@ -156,7 +156,7 @@ impl State {
         let epoch = UnixMillis(u64::try_from(epoch_ms).unwrap_or(0));
         let network = *entry.network_id();
         let key = node_key(entry.id());
-        let mut machine_config = catalog::Config::new(key, network, seed(), epoch);
+        let mut machine_config = catalog::Config::new(key, network, random_u64(), epoch);
         machine_config.limits = limits.clone();
         machine_config.secret = Digest::random();
         if !gate.is_open() {
@@ -223,9 +223,7 @@ impl State {
     }
 
     pub(super) fn handle(&self, input: Input) {
-        let mut core = self.core.lock();
-        self.feed_machine(&mut core, input);
-        self.finish(core);
+        self.handle_all([input]);
     }
 
     /// Passes all `inputs` to the catalog state machine, then publishes the resulting catalog once.
@@ -406,17 +404,20 @@ impl State {
 
     /// Queues a request that a peer become a gossip neighbour. The driver task sends it.
     pub(super) fn want_neighbor(&self, candidate: Candidate) {
+        self.queue(Action::Join(candidate));
+    }
+
+    /// Queues `action` for the driver.
+    fn queue(&self, action: Action) {
         let mut core = self.core.lock();
-        core.actions.push_back(Action::Join(candidate));
+        core.actions.push_back(action);
         self.finish(core);
     }
 
     /// Resolves when the driver has dispatched all actions queued so far, or has stopped.
     pub(super) fn dispatched(&self) -> oneshot::Receiver<()> {
         let (done, dispatched) = oneshot::channel();
-        let mut core = self.core.lock();
-        core.actions.push_back(Action::Acknowledge(done));
-        self.finish(core);
+        self.queue(Action::Acknowledge(done));
         dispatched
     }
 
@@ -512,13 +513,4 @@ fn with_peer(key: &NodeKey, then: impl FnOnce(PeerId)) {
     if let Some(peer) = peer_id(key) {
         then(peer);
     }
-}
-
-fn seed() -> u64 {
-    let random = Digest::random();
-    let (seed, _) = random
-        .as_bytes()
-        .split_first_chunk()
-        .expect("a digest is longer than a seed");
-    u64::from_le_bytes(*seed)
 }

@@ -119,12 +119,7 @@ impl Waiting {
             online,
         } = &*self.0;
         if !*online.borrow() {
-            let need = Need::Consumers(*stream);
-            begun.call_once(|| {
-                explain(discovery, need, WARNING_DELAY, online.clone(), |online| {
-                    *online
-                });
-            });
+            begun.call_once(|| explain(discovery, Need::Consumers(*stream), online.clone()));
         }
     }
 }
@@ -216,19 +211,12 @@ pub fn for_producers(discovery: &Discovery, stream: StreamId, online: watch::Rec
             }
         });
     }
-    explain(
-        discovery,
-        Need::Producers(stream),
-        WARNING_DELAY,
-        online,
-        |online| *online,
-    );
+    explain(discovery, Need::Producers(stream), online);
 }
 
 /// Warns if a new caller does not come online in time.
 pub fn for_handlers(discovery: &Discovery, function: FunctionId, online: watch::Receiver<bool>) {
-    let need = Need::Handlers(function);
-    explain(discovery, need, WARNING_DELAY, online, |online| *online);
+    explain(discovery, Need::Handlers(function), online);
 }
 
 /// Warns if a group is still forming shortly after `usual`, the time that forming normally takes.
@@ -244,14 +232,10 @@ pub fn for_members<T: Send + Sync + 'static>(
     explain_if(discovery, need, WARNING_DELAY + usual, state, is_formed);
 }
 
-fn explain<T: Send + Sync + 'static>(
-    discovery: &Discovery,
-    need: Need,
-    delay: Duration,
-    state: watch::Receiver<T>,
-    is_met: fn(&T) -> bool,
-) {
-    explain_if(discovery, move || Some(need), delay, state, is_met);
+/// Logs a warning about `need` unless `online` becomes true within [`WARNING_DELAY`].
+fn explain(discovery: &Discovery, need: Need, online: watch::Receiver<bool>) {
+    let need = move || Some(need);
+    explain_if(discovery, need, WARNING_DELAY, online, |online| *online);
 }
 
 /// Waits up to `delay` for `state` to satisfy `is_met`. On timeout, calls `need` to learn what is

@@ -4,7 +4,7 @@
 //! is only a hint, and does not control who may subscribe.
 
 use {
-    crate::util::StreamId,
+    crate::util::{StreamId, prefix},
     mosaik_primitives::UniqueId,
     mosaik_protocol::catalog::Topic,
     serde::{Deserialize, Serialize},
@@ -133,11 +133,6 @@ impl Consumers {
                 .collect(),
         )
     }
-}
-
-fn prefix(stream: &StreamId) -> Prefix {
-    let prefix = stream.as_bytes().first_chunk();
-    *prefix.expect("a digest has 32 bytes")
 }
 
 crate::util::pinned::shapes!("consumed streams": Consumed);

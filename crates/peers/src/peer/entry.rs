@@ -467,8 +467,8 @@ impl PeerEntry {
 
     fn changed_if(self, changed: bool) -> Self {
         if changed {
-            let (version, started_ms) = (self.version, self.started_ms());
-            self.renumbered(version, started_ms)
+            let version = self.version;
+            self.succeeding(version)
         } else {
             self
         }

@@ -2,6 +2,7 @@
 
 use {
     super::version::unix_micros,
+    crate::util::prefix,
     mosaik_primitives::Digest,
     serde::{Deserialize, Serialize},
 };
@@ -23,11 +24,9 @@ impl Life {
     }
 
     pub(crate) fn begin() -> Self {
-        let random = Digest::random();
-        let nonce = random.as_bytes().first_chunk();
         Self {
             began_ms: unix_micros() / 1_000,
-            nonce: u32::from_le_bytes(*nonce.expect("a digest has 32 bytes")),
+            nonce: u32::from_le_bytes(prefix(&Digest::random())),
         }
     }
 }

@@ -5,7 +5,7 @@
 //! about the key than the public group id does.
 
 use {
-    crate::util::GroupId,
+    crate::util::{GroupId, prefix},
     mosaik_primitives::Digest,
     serde::{Deserialize, Serialize},
     std::collections::BTreeSet,
@@ -46,9 +46,9 @@ impl Membership {
         max_voters: u32,
     ) -> Self {
         Self {
-            group: part(group),
-            key: part(&key_fingerprint.derive("membership")),
-            machine: part(machine),
+            group: prefix(group),
+            key: prefix(&key_fingerprint.derive("membership")),
+            machine: prefix(machine),
             min_voters,
             max_voters,
         }
@@ -85,7 +85,7 @@ impl Memberships {
             return false;
         }
         if self.0.len() >= MAX_MEMBERSHIPS {
-            let present: BTreeSet<Part> = groups.iter().map(part).collect();
+            let present: BTreeSet<Part> = groups.iter().map(prefix).collect();
             self.0.retain(|known| present.contains(&known.group));
         }
         self.0.len() < MAX_MEMBERSHIPS && self.0.insert(membership)
@@ -96,7 +96,7 @@ impl Memberships {
         &'a self,
         groups: &BTreeSet<GroupId>,
     ) -> impl Iterator<Item = &'a Membership> + use<'a> {
-        let present: BTreeSet<Part> = groups.iter().map(part).collect();
+        let present: BTreeSet<Part> = groups.iter().map(prefix).collect();
         let published = self.0.iter().take(MAX_MEMBERSHIPS);
         published.filter(move |membership| present.contains(&membership.group))
     }
@@ -112,22 +112,17 @@ pub(crate) struct Observed(BTreeSet<Part>);
 
 impl Observed {
     pub(crate) fn contains(&self, group: &GroupId) -> bool {
-        self.0.contains(&part(group))
+        self.0.contains(&prefix(group))
     }
 
     /// Sets whether the peer only observes `group`, and returns whether that changed.
     pub(crate) fn set(&mut self, group: &GroupId, observes: bool) -> bool {
         if observes {
-            self.0.insert(part(group))
+            self.0.insert(prefix(group))
         } else {
-            self.0.remove(&part(group))
+            self.0.remove(&prefix(group))
         }
     }
-}
-
-fn part(digest: &Digest) -> Part {
-    let part = digest.as_bytes().first_chunk();
-    *part.expect("a digest has 32 bytes")
 }
 
 crate::util::pinned::shapes!("memberships": Memberships, Observed);

@@ -75,7 +75,15 @@ impl AddressLookup for AddressBook {
             .values()
             .next_back()
             .cloned()?;
-        let item = Item::new(EndpointInfo::from(addr), "mosaik-process", None);
-        Some(stream::iter([Ok(item)]).boxed())
+        Some(found(addr, "mosaik-process"))
     }
+}
+
+/// Returns the answer of an address lookup that has found `address` in `source`.
+pub(crate) fn found(
+    address: EndpointAddr,
+    source: &'static str,
+) -> BoxStream<'static, Result<Item, Error>> {
+    let item = Item::new(EndpointInfo::from(address), source, None);
+    stream::iter([Ok(item)]).boxed()
 }

@@ -16,3 +16,14 @@ pub type FunctionId = UniqueId;
 
 /// The id of a group, derived from its key and from everything that members must agree on.
 pub type GroupId = Digest;
+
+/// Returns the first `N` bytes of `digest`.
+pub fn prefix<const N: usize>(digest: &Digest) -> [u8; N] {
+    let bytes = digest.as_bytes().first_chunk();
+    *bytes.expect("a digest has 32 bytes")
+}
+
+/// Returns a random number, for a seed or an id.
+pub fn random_u64() -> u64 {
+    u64::from_le_bytes(prefix(&Digest::random()))
+}

@@ -3,7 +3,9 @@
 //! A lease is passed as data, with a mark of the history that it refers to, so that one gateway can
 //! continue where another has stopped.
 
-use {core::time::Duration, mosaik_primitives::Digest, mosaik_state::cluster::Stamp};
+use {
+    super::prefix, core::time::Duration, mosaik_primitives::Digest, mosaik_state::cluster::Stamp,
+};
 
 /// How long a cancelled search for a job waits to be resumed.
 #[doc(hidden)]
@@ -54,7 +56,7 @@ pub struct LeaseId(pub Digest);
 impl LeaseId {
     #[doc(hidden)]
     pub fn bytes(self) -> [u8; 16] {
-        *self.0.as_bytes().first_chunk().expect("32 bytes")
+        prefix(&self.0)
     }
 
     #[doc(hidden)]
@@ -68,5 +70,5 @@ impl LeaseId {
 pub fn history_mark(stamp: Option<Stamp>) -> u64 {
     let parts = stamp.map(|stamp| (stamp.cluster, stamp.epoch.id, stamp.generation));
     let digest = Digest::hash(&postcard::to_allocvec(&parts).expect("numbers can be encoded"));
-    u64::from_le_bytes(*digest.as_bytes().first_chunk().expect("32 bytes"))
+    u64::from_le_bytes(prefix(&digest))
 }

@@ -5,6 +5,7 @@
 pub mod logging;
 
 pub mod backoff;
+mod bounded;
 mod builder_error;
 mod debug;
 mod example;
@@ -50,10 +51,12 @@ pub use {
 };
 
 pub use {
+    bounded::push_bounded,
     builder_error::builder_error,
     debug::impl_debug,
     example::example,
     file::{make_room, remove_directory, remove_if_empty, unless_missing},
+    ids::{prefix, random_u64},
     inspection::report::report,
     late::{ByReason, metrics},
     log_once::LogOnce,
@@ -61,7 +64,7 @@ pub use {
     mosaik_primitives::backoff::Backoff,
     quota::{Permit, Quota},
     threads::{Blocking, blocking, spawn_blocking},
-    timeouts::{BlockingCalls, warn_while_slow},
+    timeouts::{BlockingCalls, sleep_until_some, warn_while_slow},
     unlogged::Unlogged,
     untyped::{anything, reading_of, undeclared, warn_if_doubtful, warn_of_doubtful_keys},
 };

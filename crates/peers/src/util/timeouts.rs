@@ -14,6 +14,14 @@ pub(crate) const SLOW_WARNING_INTERVAL: Duration = Duration::from_secs(30);
 /// The most threads that the calls through one [`BlockingCalls`] can occupy.
 const MAX_THREADS: usize = 4;
 
+/// Sleeps until `deadline`, or forever if there is none.
+pub async fn sleep_until_some(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => tokio::time::sleep_until(deadline).await,
+        None => core::future::pending().await,
+    }
+}
+
 /// Awaits `work` without a time limit, and warns at intervals that `what` has not finished.
 pub async fn warn_while_slow<T>(what: &str, work: impl Future<Output = T>) -> T {
     tokio::select! {

@@ -6,7 +6,7 @@ use {
         peer::version::date,
         tickets::Denial,
         transport::{LinkError, close},
-        util::PeerId,
+        util::{PeerId, push_bounded},
     },
     chrono::{DateTime, Utc},
     core::fmt,
@@ -100,12 +100,9 @@ impl Attempts {
         let mut attempts = self.latest.lock();
         let before = attempts.iter().position(|at| at.address.id == address.id);
         let before = before.and_then(|at| attempts.remove(at));
-        if attempts.len() == MAX_PEERS {
-            attempts.pop_front();
-        }
         let mut attempt = Attempt::new(address.clone(), found_by);
         attempt.obstacle = before.and_then(|before| before.obstacle);
-        attempts.push_back(attempt);
+        push_bounded(&mut attempts, attempt, MAX_PEERS);
     }
 
     /// Records the outcome of the latest attempt to reach `peer`.

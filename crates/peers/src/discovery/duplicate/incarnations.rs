@@ -49,7 +49,7 @@ pub enum StartOrder {
 }
 
 /// Tracks this process and any other process (incarnation) that uses the same key.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(in crate::discovery) struct Incarnations {
     mine: Life,
     /// The most recently seen other process with this node's key. It may have exited since.
@@ -120,11 +120,7 @@ impl Incarnations {
     pub(in crate::discovery) fn new(mine: Life) -> Self {
         Self {
             mine,
-            other: None,
-            latest: PeerEntryVersion::default(),
-            named: false,
-            yields_until: None,
-            decided: None,
+            ..Self::default()
         }
     }
 

@@ -91,7 +91,6 @@ pub(in crate::discovery) struct Task {
     layer: Layer,
     shared_layer: Arc<Mutex<Layer>>,
     topic: TopicId,
-    bootstrap: Vec<PeerId>,
     commands: mpsc::Receiver<Command>,
     neighbors: mpsc::Sender<Neighbor>,
     active_view: ActiveView,
@@ -151,13 +150,12 @@ fn serve(
 }
 
 impl Gossip {
-    /// Starts the gossip layer and joins the network's topic through `bootstrap`.
+    /// Starts the gossip layer and joins the network's topic.
     pub(in crate::discovery) fn start(
         links: &Links,
         endpoint: &Endpoint,
         transport: &Transport,
         state: Arc<State>,
-        bootstrap: Vec<PeerId>,
     ) -> (Self, mpsc::Receiver<Neighbor>) {
         let active_view = ActiveView::default();
         let layer = serve(links, endpoint, &active_view, transport);
@@ -169,7 +167,6 @@ impl Gossip {
             shared_layer: Arc::clone(&shared_layer),
             // Nodes of different wire versions must not exchange entries.
             topic: TopicId::from_bytes(*links.network_id().derive([VERSION]).as_bytes()),
-            bootstrap,
             commands: receiver,
             neighbors,
             active_view: Arc::clone(&active_view),
@@ -248,13 +245,10 @@ impl Task {
         let mut lagged: Option<GossipSender> = None;
         let mut rejoin = Vec::new();
         loop {
-            let mut peers = self.bootstrap.clone();
-            peers.extend(
-                rejoin
-                    .drain(..)
-                    .filter(|peer| self.transport.talks_to(peer)),
-            );
-            match self.layer.subscribe(self.topic, peers).await {
+            let peers = rejoin
+                .drain(..)
+                .filter(|peer| self.transport.talks_to(peer));
+            match self.layer.subscribe(self.topic, peers.collect()).await {
                 Ok(topic) => {
                     drop(lagged.take());
                     backoff.reset();

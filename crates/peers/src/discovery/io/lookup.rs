@@ -1,14 +1,11 @@
 //! [`CatalogLookup`]: lets iroh dial peers by id, with the addresses that discovery knows.
 
 use {
-    crate::{discovery::Catalog, util::PeerId},
-    futures::{
-        StreamExt,
-        stream::{self, BoxStream},
-    },
+    crate::{discovery::Catalog, transport::address_book::found, util::PeerId},
+    futures::stream::BoxStream,
     iroh::{
         EndpointAddr,
-        address_lookup::{AddressLookup, EndpointInfo, Error, Item},
+        address_lookup::{AddressLookup, Error, Item},
     },
     parking_lot::Mutex,
     std::{
@@ -61,12 +58,7 @@ impl CatalogLookup {
 
 impl AddressLookup for CatalogLookup {
     fn resolve(&self, peer: PeerId) -> Option<BoxStream<'static, Result<Item, Error>>> {
-        let item = Item::new(
-            EndpointInfo::from(self.address(&peer)?),
-            "mosaik-catalog",
-            None,
-        );
-        Some(stream::iter([Ok(item)]).boxed())
+        Some(found(self.address(&peer)?, "mosaik-catalog"))
     }
 }
 
@@ -99,6 +91,7 @@ mod tests {
     use {
         super::*,
         crate::{discovery::PeerEntry, util::NetworkId},
+        futures::StreamExt,
         iroh::SecretKey,
     };
 

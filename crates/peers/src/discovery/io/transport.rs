@@ -23,7 +23,8 @@ use {
                 TooManyConnections,
             },
             links::{
-                DatagramKind, Incoming, LinkError, LinkUse, Links, Mismatch, Protocol, RecvStream,
+                DatagramKind, Incoming, LinkError, LinkUse, Links, Mismatch, Opened, Protocol,
+                RecvStream,
             },
         },
         util::PeerId,
@@ -63,14 +64,8 @@ pub(super) type Delivery = oneshot::Receiver<Infallible>;
 /// An input for the discovery task, with the memory quota that it occupies while it is queued.
 #[derive(Debug)]
 pub(in crate::discovery) struct Arrived {
-    input: Input,
-    reservation: Option<Reservation>,
-}
-
-impl Arrived {
-    pub(in crate::discovery) fn into_parts(self) -> (Input, Option<Reservation>) {
-        (self.input, self.reservation)
-    }
+    pub(in crate::discovery) input: Input,
+    pub(in crate::discovery) reservation: Option<Reservation>,
 }
 
 /// Sends and receives discovery messages over links. Cheap to clone.
@@ -112,17 +107,15 @@ impl Transport {
             outgoing: Buffer::new(max),
             held: Mutex::default(),
         }));
+        links.serve_for(
+            &transport.0,
+            Protocol::Discovery,
+            |inner, incoming| async move {
+                // A request that times out is dropped.
+                let _ = tokio::time::timeout(EXCHANGE_TIMEOUT, Self(inner).serve(incoming)).await;
+            },
+        );
         // The links own this handler, so a strong reference would form a cycle.
-        let server = Arc::downgrade(&transport.0);
-        links.serve(Protocol::Discovery, move |incoming| {
-            let server = server.upgrade().map(Self);
-            async move {
-                if let Some(server) = server {
-                    // A request that times out is dropped.
-                    let _ = tokio::time::timeout(EXCHANGE_TIMEOUT, server.serve(incoming)).await;
-                }
-            }
-        });
         let server = Arc::downgrade(&transport.0);
         links.serve_datagrams(DatagramKind::Discovery, move |peer, bytes| {
             if let Some(server) = server.upgrade() {
@@ -394,7 +387,7 @@ impl Transport {
             return self.open(peer, Greeting::Message(message)).await.map(drop);
         }
         let len = message.len() as u32;
-        let mut opened = self.open(peer, Greeting::LongMessage { len }).await?.1;
+        let mut opened = self.open(peer, Greeting::LongMessage { len }).await?;
         let body = async {
             opened.send.write_chunk(message).await.ok()?;
             opened.send.finish().ok()?;
@@ -467,10 +460,9 @@ impl Transport {
         peer: impl Into<EndpointAddr>,
     ) -> Result<SignedPeerEntry, Error> {
         let address = peer.into();
-        let asked = address.id;
+        let peer = address.id;
         let opened = self.open(address, Greeting::WhoAreYou).await;
-        let (peer, opened) =
-            opened.map_err(|error| Error::Link(self.check_release(asked, error)))?;
+        let opened = opened.map_err(|error| Error::Link(self.check_release(peer, error)))?;
         let max = self.0.links.limits().entry_bytes;
         let entry: SignedPeerEntry =
             codec::decode_bounded(&opened.reply, max).map_err(|_| Error::InvalidSignature)?;
@@ -518,14 +510,14 @@ impl Transport {
         self.0.links.tasks().spawn(async move {
             let digest = Digest::hash(&transport.0.state.snapshot().local().encode());
             match transport.open(address, Greeting::WhoAmI { digest }).await {
-                Ok((_, opened)) if transport.0.state.is_suspended() => {
+                Ok(opened) if transport.0.state.is_suspended() => {
                     let max = transport.0.links.limits().entry_bytes;
                     let entry = codec::decode_bounded::<SignedPeerEntry>(&opened.reply, max);
                     let local = transport.0.links.local_id();
                     let entry = entry.ok().filter(|entry| *entry.id() == local);
                     transport.0.state.on_own_entry_reply(entry.as_ref());
                 }
-                Ok((_, opened)) if !opened.reply.is_empty() => {
+                Ok(opened) if !opened.reply.is_empty() => {
                     transport.received(peer, opened.reply.len(), Input::Feed(opened.reply));
                 }
                 Ok(_) => {}
@@ -540,12 +532,12 @@ impl Transport {
         &self,
         peer: impl Into<EndpointAddr>,
         greeting: Greeting,
-    ) -> Result<(PeerId, crate::transport::links::Opened), LinkError> {
+    ) -> Result<Opened, LinkError> {
         let address = peer.into();
         let peer = address.id;
         let resource = Digest::zero();
         let links = &self.0.links;
-        let opened = links
+        links
             .open(address, Protocol::Discovery, resource, greeting.encode())
             .await
             .inspect_err(|error| {
@@ -554,8 +546,7 @@ impl Transport {
                     let refused = Some(Obstacle::TicketRefusedThere);
                     self.0.state.attempts.ended(&peer, refused);
                 }
-            })?;
-        Ok((peer, opened))
+            })
     }
 
     /// Resolves when no outgoing messages are pending.

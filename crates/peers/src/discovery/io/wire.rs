@@ -14,10 +14,7 @@
 //!
 //! Each sub-stream carries one request. Probes are answered without involving the catalog.
 
-use {
-    bytes::{BufMut, Bytes, BytesMut},
-    mosaik_primitives::Digest,
-};
+use {bytes::Bytes, mosaik_primitives::Digest};
 
 /// The request on a sub-stream, decoded from its handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,31 +32,14 @@ impl Greeting {
     pub(super) const OVERHEAD: usize = 1;
 
     pub(in crate::discovery) fn encode(&self) -> Bytes {
+        let with_body = |kind: u8, body: &[u8]| [&[kind], body].concat().into();
         match self {
-            Self::Message(body) | Self::Duplicate(body) => {
-                let mut bytes = BytesMut::with_capacity(Self::OVERHEAD + body.len());
-                bytes.put_u8(if matches!(self, Self::Duplicate(_)) {
-                    5
-                } else {
-                    0
-                });
-                bytes.put_slice(body);
-                bytes.freeze()
-            }
-            Self::LongMessage { len } => {
-                let mut bytes = BytesMut::with_capacity(5);
-                bytes.put_u8(1);
-                bytes.put_u32(*len);
-                bytes.freeze()
-            }
+            Self::Message(body) => with_body(0, body),
+            Self::LongMessage { len } => with_body(1, &len.to_be_bytes()),
             Self::Probe => Bytes::from_static(&[2]),
             Self::WhoAreYou => Bytes::from_static(&[3]),
-            Self::WhoAmI { digest } => {
-                let mut bytes = BytesMut::with_capacity(1 + Digest::LEN);
-                bytes.put_u8(4);
-                bytes.put_slice(digest.as_bytes());
-                bytes.freeze()
-            }
+            Self::WhoAmI { digest } => with_body(4, digest.as_bytes()),
+            Self::Duplicate(body) => with_body(5, body),
         }
     }
 

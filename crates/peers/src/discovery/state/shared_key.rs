@@ -139,9 +139,7 @@ impl State {
 
     /// Asks the driver task to contact `address`, where a process may be using this node's key.
     pub(in crate::discovery) fn call(&self, address: EndpointAddr) {
-        let mut core = self.core.lock();
-        core.actions.push_back(Action::Call(address));
-        self.finish(core);
+        self.queue(Action::Call(address));
     }
 
     /// Handles contact with another process that has this node's key. Returns whether it is older.

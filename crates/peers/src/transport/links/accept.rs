@@ -252,7 +252,7 @@ impl Links {
         while let Some(incoming) = endpoint.accept().await {
             // Late packets of a handshake that has failed look like the start of a new one.
             let Some(initial) = incoming.decrypt() else {
-                self.0.meter.refused("undecryptable");
+                self.0.meter.refused.count("undecryptable");
                 incoming.ignore();
                 continue;
             };
@@ -271,7 +271,7 @@ impl Links {
             }
             let only_asks_id = protocols.iter().any(|protocol| protocol == identify::MARK);
             let Ok(permit) = Arc::clone(&handshakes).try_acquire_owned() else {
-                self.0.meter.refused("handshakes");
+                self.0.meter.refused.count("handshakes");
                 incoming.refuse();
                 continue;
             };
@@ -301,11 +301,11 @@ impl Links {
             _ if only_asks_id => return,
             Ok(Err(error)) => {
                 debug!(%error, "incoming handshake failed");
-                self.0.meter.refused("handshake-failed");
+                self.0.meter.refused.count("handshake-failed");
                 return;
             }
             Err(_) => {
-                self.0.meter.refused("timeout");
+                self.0.meter.refused.count("timeout");
                 return;
             }
         };
@@ -318,7 +318,7 @@ impl Links {
         if let Some(server) = server {
             self.host(connection, &server).await;
         } else {
-            self.0.meter.refused("invalid-alpn");
+            self.0.meter.refused.count("invalid-alpn");
             close(&connection, InvalidAlpn::REASON);
         }
     }
@@ -369,7 +369,7 @@ impl Links {
                     if self.has_proof(&conn) && (conn.is_greeted() || self.is_active_elsewhere(&conn)) {
                         conn.set_greeted();
                     } else {
-                        self.0.meter.refused("silent");
+                        self.0.meter.refused.count("silent");
                         close(&connection, HandshakeTimeout::REASON);
                     }
                 }
@@ -382,7 +382,7 @@ impl Links {
     fn accept_stream(&self, conn: &Arc<Conn>, (mut send, recv): (SendStream, RecvStream)) {
         let Some(permit) = self.0.substreams.try_acquire(conn.peer(), [1]) else {
             let reason = TooManyConnections::REASON;
-            self.0.meter.refused_substream(reason.text);
+            self.0.meter.refused_substreams.count(reason.text);
             let answer = Answer::Refused(reason).encode();
             // Best effort: the peer is over its quota, so do not wait for the write.
             let _ = send.write_chunk(answer).now_or_never();
@@ -439,7 +439,7 @@ impl Links {
                 .await;
             }
             Err(Unserved::Refused(reason)) => {
-                self.0.meter.refused_substream(reason.text);
+                self.0.meter.refused_substreams.count(reason.text);
                 drop(recv);
                 refuse(&mut Writer::Remote(send), reason, max_wait).await;
             }
@@ -461,7 +461,7 @@ impl Links {
                 if network != self.0.network_id {
                     return Err(Unserved::Refused(DifferentNetwork::REASON));
                 }
-                self.0.meter.refused("other-release");
+                self.0.meter.refused.count("other-release");
                 self.refuse_peer(link.peer(), Mismatch::of_release(version > VERSION));
                 return Err(Unserved::Ended);
             }

@@ -22,7 +22,7 @@ use {
         accept::Begun,
         conn::LinkUse,
         error::LinkError,
-        header::{Answer, Header, Protocol, ReadBodyError},
+        header::{Answer, Protocol, ReadBodyError},
         pipe::{Writer, pipe},
         reader::Reader,
         table::Links,
@@ -179,7 +179,8 @@ impl Links {
         request: &Request<'_>,
         server: impl FnOnce(Bytes, Begun) -> F,
     ) -> Result<Answering, Unanswered> {
-        self.check_greeting(request)?;
+        self.check_greeting(&request.greeting)
+            .map_err(Unanswered::NotSent)?;
         if self.tasks().is_cancelled() {
             return Err(Unanswered::NotSent(LinkError::Shutdown));
         }
@@ -201,17 +202,9 @@ impl Links {
             .await
     }
 
-    fn check_greeting(&self, request: &Request<'_>) -> Result<(), Unanswered> {
-        let (len, max) = (request.greeting.len(), self.limits().greeting_bytes);
-        if len > max {
-            let error = LinkError::GreetingTooLarge { len, max };
-            return Err(Unanswered::NotSent(error));
-        }
-        Ok(())
-    }
-
     async fn ask_on(&self, link: LinkUse, request: &Request<'_>) -> Result<Answering, Unanswered> {
-        self.check_greeting(request)?;
+        self.check_greeting(&request.greeting)
+            .map_err(Unanswered::NotSent)?;
         let limits = self.limits();
         if !self.await_proof(link.conn()).await {
             return Err(match link.conn().foreign() {
@@ -221,12 +214,7 @@ impl Links {
         }
         let admitted = self.admit(&link, request.protocol).await;
         admitted.map_err(Unanswered::Refused)?;
-        let header = Header {
-            protocol: request.protocol,
-            network: *self.network_id(),
-            resource: request.resource,
-            greeting: request.greeting.clone(),
-        };
+        let header = self.header_for(request.protocol, request.resource, request.greeting.clone());
         let opened = link.conn().open_substream().await;
         let (send, recv) = opened.map_err(|error| Unanswered::NotSent(error.into()))?;
         let line = RequestStream {

@@ -10,7 +10,10 @@ use {
     crate::{
         transport::{
             PeerPath,
-            close::{DifferentKey, DifferentNetwork, DifferentUser, DifferentVersion, Reason},
+            close::{
+                DifferentKey, DifferentNetwork, DifferentUser, DifferentVersion, Reason,
+                UnexpectedClose,
+            },
         },
         util::PeerId,
     },
@@ -168,8 +171,9 @@ impl Conn {
         })
     }
 
-    pub(super) fn set_lost(&self) {
+    pub(super) fn close_as_lost(&self) {
         self.lost.store(true, Ordering::Release);
+        close(&self.connection, UnexpectedClose::REASON);
     }
 
     pub(super) fn is_lost(&self) -> bool {

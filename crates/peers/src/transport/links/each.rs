@@ -10,7 +10,7 @@ use {
     super::{
         conn::LinkUse,
         error::LinkError,
-        header::{Header, Protocol},
+        header::Protocol,
         table::{Links, OpenError, Opened, close},
     },
     crate::transport::close::Reason,
@@ -114,12 +114,7 @@ impl Links {
         protocol: Protocol,
         resource: Digest,
     ) -> Result<Opened, LinkError> {
-        let header = Header {
-            protocol,
-            network: *self.network_id(),
-            resource,
-            greeting: Bytes::new(),
-        };
+        let header = self.header_for(protocol, resource, Bytes::new());
         let opened = self.open_on(link, &header).await;
         opened.map_err(|error| match error {
             OpenError::ConnectionEnded(error) | OpenError::Failed(error) => error,

@@ -163,7 +163,7 @@ impl Links {
     pub(super) async fn host(&self, connection: Connection, server: &AlpnServer) {
         let peer = connection.remote_id();
         let Some(_permit) = self.guest_permit(peer) else {
-            self.0.meter.refused("too-many-connections");
+            self.0.meter.refused.count("too-many-connections");
             close(&connection, TooManyConnections::REASON);
             return;
         };
@@ -183,7 +183,8 @@ impl Links {
             let is_silent = reason == HandshakeTimeout::REASON;
             self.0
                 .meter
-                .refused(if is_silent { "silent" } else { "other-key" });
+                .refused
+                .count(if is_silent { "silent" } else { "other-key" });
             return close(&connection, reason);
         }
         (server.take)(connection).await;
@@ -216,7 +217,7 @@ impl Links {
         if let Some(connection) = guest.upgrade()
             && connection.stats().frame_rx.stream == 0
         {
-            self.0.meter.refused("silent");
+            self.0.meter.refused.count("silent");
             close(&connection, HandshakeTimeout::REASON);
         }
     }

@@ -109,11 +109,7 @@ impl Header {
         if fixed[..2] != MAGIC {
             return Err(HeaderError::Magic);
         }
-        let digest = |at: usize| {
-            let mut bytes = [0; 32];
-            bytes.copy_from_slice(&fixed[at..at + 32]);
-            Digest::from_bytes(bytes)
-        };
+        let digest = |at: usize| Digest::from_bytes(*fixed[at..].first_chunk().expect("32 bytes"));
         let (version, network) = (fixed[2], digest(4));
         if version != VERSION {
             return Err(HeaderError::Version { version, network });

@@ -9,7 +9,7 @@ use {
             close::{DifferentKey, DifferentUser, DifferentVersion, Reason},
             keys::HOW_TO_SHARE,
         },
-        util::{PeerId, Unlogged, inspection::problem_kind},
+        util::{PeerId, Unlogged, inspection::problem_kind, push_bounded},
     },
     core::{fmt, time::Duration},
     parking_lot::Mutex,
@@ -149,10 +149,7 @@ impl State {
         if !other.mismatch.is_release() {
             self.first_by_key.get_or_insert(now);
         }
-        if self.refused.len() == MAX_PEERS {
-            self.refused.pop_front();
-        }
-        self.refused.push_back((other, now));
+        push_bounded(&mut self.refused, (other, now), MAX_PEERS);
         self.logged.retain(|(_, at)| now - *at < LOG_INTERVAL);
         let is_new = self.logged.len() < MAX_LOGGED
             && self.logged.iter().all(|(peer, _)| *peer != other.peer);

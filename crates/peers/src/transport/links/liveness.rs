@@ -13,10 +13,7 @@ use {
         table::{DatagramKind, LinkEvent, Links, close},
     },
     crate::{
-        transport::{
-            PeerPath,
-            close::{Success, UnexpectedClose},
-        },
+        transport::{PeerPath, close::Success},
         util::PeerId,
     },
     bytes::Bytes,
@@ -95,8 +92,7 @@ pub(super) async fn watch(links: Links) {
                 silent = Duration::ZERO;
             } else if is_overdue(conn, silent, SILENCE_TIMEOUT + grace) {
                 debug!(peer = %conn.peer().fmt_short(), "peer is silent, link lost");
-                conn.set_lost();
-                close(&conn.connection, UnexpectedClose::REASON);
+                conn.close_as_lost();
                 links.0.meter.lost.increment(1);
                 // Also close the peer's newer connections if iroh has no path for them.
                 links.close_unroutable(&conn.peer(), |_| false);
@@ -143,8 +139,7 @@ impl Links {
         tokio::time::sleep(max_wait).await;
         for (before, conn) in before {
             if received(&conn) == before || conn.path().1 > max_wait {
-                conn.set_lost();
-                close(&conn.connection, UnexpectedClose::REASON);
+                conn.close_as_lost();
             }
         }
     }
@@ -152,8 +147,7 @@ impl Links {
     /// Closes every connection as lost.
     pub(crate) fn end_all(&self) {
         for conn in self.connections() {
-            conn.set_lost();
-            close(&conn.connection, UnexpectedClose::REASON);
+            conn.close_as_lost();
         }
     }
 
@@ -168,8 +162,7 @@ impl Links {
         let mut paths = conns.iter().map(|conn| conn.path().0);
         if paths.all(|path| path == PeerPath::Unknown || is_dead(&path)) {
             for conn in &conns {
-                conn.set_lost();
-                close(&conn.connection, UnexpectedClose::REASON);
+                conn.close_as_lost();
             }
             self.0.others.end(peer);
         }

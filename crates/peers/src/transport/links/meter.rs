@@ -15,14 +15,6 @@ meter! {
 }
 
 impl Meter {
-    pub(super) fn refused(&self, reason: &'static str) {
-        self.refused.count(reason);
-    }
-
-    pub(super) fn refused_substream(&self, reason: &'static str) {
-        self.refused_substreams.count(reason);
-    }
-
     /// Adds a connection's traffic since the last call to the byte counters.
     pub(super) fn bytes(&self, conn: &Conn) {
         let (sent, received) = conn.take_bytes();

@@ -9,7 +9,7 @@ use {
         accept::Incoming,
         conn::{Conn, LinkUse},
         error::LinkError,
-        header::{Header, Protocol},
+        header::Protocol,
         incompatible::Mismatch,
         table::{Links, OpenError, close},
     },
@@ -77,12 +77,7 @@ impl Links {
     pub(super) async fn prove(self, conn: Arc<Conn>) {
         let peer = conn.peer();
         let mut proofs = self.0.prover.proofs(&peer).await;
-        let header = Header {
-            protocol: Protocol::Proof,
-            network: *self.network_id(),
-            resource: Digest::zero(),
-            greeting: proofs.offer(),
-        };
+        let header = self.header_for(Protocol::Proof, Digest::zero(), proofs.offer());
         let link = LinkUse::new(Arc::clone(&conn));
         let failure = match self.send_header(link, &header).await {
             Ok(opened) => match proofs.validate(&opened.reply) {
@@ -120,7 +115,7 @@ impl Links {
             let _ = incoming.accept(proofs.offer()).await;
             return;
         };
-        self.0.meter.refused("other-key");
+        self.0.meter.refused.count("other-key");
         self.record_mismatch(peer, mismatch);
         // The peer learns the cause from the answer, and then closes the connection. Closing first would discard the answer.
         let answered = incoming.accept(proofs.offer()).await;

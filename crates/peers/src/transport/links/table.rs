@@ -175,15 +175,8 @@ impl Links {
             meter: Meter::new(&[label("network", &network_id)]),
             probes: Probes::default(),
         }));
-        // The links own this handler, so a strong reference would form a cycle.
-        let weak = Arc::downgrade(&links.0);
-        links.serve(Protocol::Proof, move |incoming| {
-            let links = weak.upgrade().map(Self);
-            async move {
-                if let Some(links) = links {
-                    links.answer_proof(incoming).await;
-                }
-            }
+        links.serve_for(&links.0, Protocol::Proof, |inner, incoming| {
+            Self(inner).answer_proof(incoming)
         });
         tasks.spawn(links.clone().follow_keys());
         tasks.spawn(links.clone().accept_loop());
@@ -262,6 +255,22 @@ impl Links {
         Fut: Future<Output = ()> + Send + 'static,
     {
         let server: Server = Arc::new(move |incoming| Box::pin(server(incoming)));
+        self.0.servers.write().insert(protocol, server);
+    }
+
+    /// Like [`Links::serve`], but passes `owner` to `server`, and serves only while `owner` lives.
+    pub fn serve_for<T, F, Fut>(&self, owner: &Arc<T>, protocol: Protocol, server: F)
+    where
+        T: Send + Sync + 'static,
+        F: Fn(Arc<T>, Incoming) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = ()> + Send + 'static,
+    {
+        // The owner holds the links, which hold the server, so a strong reference would form a cycle.
+        let owner = Arc::downgrade(owner);
+        let server: Server = Arc::new(move |incoming| match owner.upgrade() {
+            Some(owner) => Box::pin(server(owner, incoming)),
+            None => Box::pin(async {}),
+        });
         self.0.servers.write().insert(protocol, server);
     }
 
@@ -358,20 +367,9 @@ impl Links {
         resource: Digest,
         greeting: Bytes,
     ) -> Result<Opened, LinkError> {
-        let max = self.0.limits.greeting_bytes;
-        if greeting.len() > max {
-            return Err(LinkError::GreetingTooLarge {
-                len: greeting.len(),
-                max,
-            });
-        }
+        self.check_greeting(&greeting)?;
         let addr = peer.into();
-        let header = Header {
-            protocol,
-            network: self.0.network_id,
-            resource,
-            greeting,
-        };
+        let header = self.header_for(protocol, resource, greeting);
         if let Some(link) = self.hold(&addr.id) {
             match self.open_on(link, &header).await {
                 // The connection closed before the peer answered, e.g. on idle timeout. Dial again.
@@ -386,6 +384,28 @@ impl Links {
             .map_err(|error| match error {
                 OpenError::ConnectionEnded(error) | OpenError::Failed(error) => error,
             })
+    }
+
+    pub(super) fn check_greeting(&self, greeting: &Bytes) -> Result<(), LinkError> {
+        let (len, max) = (greeting.len(), self.0.limits.greeting_bytes);
+        if len > max {
+            return Err(LinkError::GreetingTooLarge { len, max });
+        }
+        Ok(())
+    }
+
+    pub(super) fn header_for(
+        &self,
+        protocol: Protocol,
+        resource: Digest,
+        greeting: Bytes,
+    ) -> Header {
+        Header {
+            protocol,
+            network: self.0.network_id,
+            resource,
+            greeting,
+        }
     }
 
     pub(super) async fn open_on(
@@ -468,7 +488,7 @@ impl Links {
         let held = table.links.get(&peer).map_or(0, Vec::len);
         if table.total() >= limits.connections || held >= limits.connections_per_peer {
             drop(table);
-            self.0.meter.refused("too-many-connections");
+            self.0.meter.refused.count("too-many-connections");
             close(&connection, close::TooManyConnections::REASON);
             return None;
         }

@@ -155,8 +155,7 @@ impl HealthChecker {
 
     fn mark_alive(&self, url: &RelayUrl) {
         if let Some(relay) = self.relays.at(url) {
-            relay.set_problem(None);
-            self.relays.set_dead(relay, false);
+            self.clear_refusal(relay);
         }
     }
 

@@ -110,11 +110,9 @@ impl Relays {
 
     /// Marks a relay as dead or alive, and returns whether its state changed.
     pub(super) fn set_dead(&self, relay: &Relay, is_dead: bool) -> bool {
-        let is_new = relay.is_dead.send_if_modified(|was| {
-            let is_new = *was != is_dead;
-            *was = is_dead;
-            is_new
-        });
+        let is_new = relay
+            .is_dead
+            .send_if_modified(|was| core::mem::replace(was, is_dead) != is_dead);
         if is_new {
             self.changes.send_modify(|count| *count += 1);
         }

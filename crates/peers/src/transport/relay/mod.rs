@@ -25,17 +25,13 @@ use {
         PeerPath,
         links::{LinkEvent, Links},
     },
-    crate::util::PeerId,
+    crate::{transport::address_book::found, util::PeerId},
     core::time::Duration,
-    futures::{
-        StreamExt,
-        future::join_all,
-        stream::{self, BoxStream},
-    },
+    futures::{future::join_all, stream::BoxStream},
     health::HealthChecker,
     iroh::{
         EndpointAddr, RelayConfig, RelayMap, RelayMode, RelayUrl, Watcher,
-        address_lookup::{AddressLookup, EndpointInfo, Error, Item},
+        address_lookup::{AddressLookup, Error, Item},
         endpoint::RelayStatus,
     },
     problem::Problem,
@@ -139,11 +135,7 @@ impl AddressLookup for Everywhere {
         let address = relays
             .into_iter()
             .fold(EndpointAddr::new(id), EndpointAddr::with_relay_url);
-        if address.is_empty() {
-            return None;
-        }
-        let item = Item::new(EndpointInfo::from(address), "mosaik-relays", None);
-        Some(stream::iter([Ok(item)]).boxed())
+        (!address.is_empty()).then(|| found(address, "mosaik-relays"))
     }
 }
 

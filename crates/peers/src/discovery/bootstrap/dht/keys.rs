@@ -1,7 +1,7 @@
 //! [`Keys`]: derives the DHT keys of a network's records.
 
 use {
-    crate::util::{NetworkId, impl_debug},
+    crate::util::{NetworkId, impl_debug, prefix},
     core::time::Duration,
     mosaik_primitives::{Digest, time::UnixMillis},
 };
@@ -62,12 +62,7 @@ impl Keys {
 
     /// Returns the key under which the network's nodes announce their slots.
     pub(super) fn info_hash(&self, epoch: Epoch) -> InfoHash {
-        let digest = self.derive(b'p', epoch, 0);
-        let (info_hash, _) = digest
-            .as_bytes()
-            .split_first_chunk()
-            .expect("a digest has more than 20 bytes");
-        InfoHash(*info_hash)
+        InfoHash(prefix(&self.derive(b'p', epoch, 0)))
     }
 
     pub(super) fn slot(&self, id: SlotId) -> Slot {

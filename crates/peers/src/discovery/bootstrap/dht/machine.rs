@@ -15,7 +15,6 @@ use {
     },
     iroh::{EndpointAddr, SecretKey},
     mosaik_primitives::{
-        Digest,
         prng::Prng,
         time::{Instant, UnixMillis},
     },
@@ -495,13 +494,4 @@ impl Machine {
         self.lookup_delay.double();
         self.lookup_at = now + self.prng.jittered(delay, 0.3);
     }
-}
-
-pub(super) fn seed() -> u64 {
-    let random = Digest::random();
-    let (seed, _) = random
-        .as_bytes()
-        .split_first_chunk()
-        .expect("a digest is longer than a seed");
-    u64::from_le_bytes(*seed)
 }

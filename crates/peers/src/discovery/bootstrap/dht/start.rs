@@ -3,7 +3,7 @@
 use {
     super::{
         keys::Keys,
-        machine::{Identity, Machine, seed},
+        machine::{Identity, Machine},
         run::Driver,
         settings::DhtAccess,
         status::DhtStatus,
@@ -12,6 +12,7 @@ use {
         discovery::{Catalog, FoundBy, bootstrap::introduce::Introducer},
         peer::version::unix_micros,
         transport::links::Links,
+        util::random_u64,
     },
     futures::{Stream, StreamExt, future::join_all, stream},
     iroh::Watcher,
@@ -78,7 +79,7 @@ async fn run(
     };
     let meet = introducer.clone();
     let driver = Driver {
-        machine: Machine::new(Instant::ZERO, identity, seed()),
+        machine: Machine::new(Instant::ZERO, identity, random_u64()),
         dht: access.clone(),
         addresses: endpoint.watch_addr().stream().boxed(),
         known: known(introducer.state.watch()).boxed(),

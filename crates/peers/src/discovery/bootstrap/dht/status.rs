@@ -2,7 +2,7 @@
 
 use {
     super::record::Record,
-    crate::peer::version::date,
+    crate::{peer::version::date, util::push_bounded},
     chrono::{DateTime, Utc},
     iroh::EndpointAddr,
     std::collections::VecDeque,
@@ -55,9 +55,6 @@ impl DhtStatus {
             Some(at) => drop(self.peers.remove(at)),
             None => {}
         }
-        if self.peers.len() == MAX_PEERS {
-            self.peers.pop_front();
-        }
-        self.peers.push_back(found);
+        push_bounded(&mut self.peers, found, MAX_PEERS);
     }
 }

@@ -32,24 +32,21 @@ mod state;
 #[cfg(unix)]
 mod watch;
 
-#[cfg(unix)]
-pub use directory::control_directories;
-#[cfg(unix)]
-pub(in crate::discovery) use directory::networks;
-#[cfg(unix)]
-pub use directory::runtime_directories;
-#[cfg(unix)]
-pub use holdings::Holdings;
 #[cfg(all(fuzzing, unix))]
 pub(in crate::discovery) use note::fuzz as fuzz_note;
 #[cfg(unix)]
-pub use presence::Presence;
+pub(in crate::discovery) use {
+    directory::networks,
+    watch::{Rendezvous, start},
+};
 #[cfg(unix)]
-pub use removed::RemovedFile;
-#[cfg(unix)]
-pub use state::StateDirectory;
-#[cfg(unix)]
-pub(in crate::discovery) use watch::{Rendezvous, start};
+pub use {
+    directory::{control_directories, runtime_directories},
+    holdings::Holdings,
+    presence::Presence,
+    removed::RemovedFile,
+    state::StateDirectory,
+};
 
 #[cfg(not(unix))]
 use {
