@@ -1,7 +1,10 @@
 //! [`CallContext`]: the metadata of a call, as its handler sees it.
 
 use {
-    super::trace::TraceContext,
+    super::{
+        trace::{TraceContext, fitted_state},
+        wire::Ask,
+    },
     core::{
         future::Future,
         sync::atomic::{AtomicBool, Ordering},
@@ -54,19 +57,13 @@ struct Inner {
 }
 
 impl CallContext {
-    pub(super) fn new(
-        caller: PeerInfo,
-        deadline: Option<Instant>,
-        key: Option<UniqueId>,
-        trace: Option<TraceContext>,
-        trace_state: Option<Arc<str>>,
-    ) -> Self {
+    pub(super) fn new(caller: PeerInfo, deadline: Option<Instant>, ask: &Ask) -> Self {
         Self(Arc::new(Inner {
             caller,
             deadline,
-            key,
-            trace,
-            trace_state,
+            key: ask.key,
+            trace: ask.trace,
+            trace_state: ask.trace_state.as_deref().and_then(fitted_state),
             is_cancelled: AtomicBool::new(false),
             cancelled: Notify::new(),
         }))

@@ -75,23 +75,20 @@ impl Functions {
             }),
             None,
         );
-        // `Functions` owns `links`, so a strong reference in this callback would form a cycle.
-        let weak = Arc::downgrade(&functions.0);
-        links.serve(Protocol::Function, move |incoming| {
-            let functions = weak.upgrade().map(|inner| Self(inner, None));
-            async move {
-                match functions {
-                    Some(functions) if incoming.resource == INQUIRY => {
-                        server::answer_inquiry(functions, incoming).await;
-                    }
-                    Some(functions) if incoming.resource == DESCRIBE => {
-                        description::answer(functions, incoming).await;
-                    }
-                    Some(functions) => server::answer(functions, incoming).await,
-                    None => {}
+        links.serve_for(
+            &functions.0,
+            Protocol::Function,
+            |inner, incoming| async move {
+                let functions = Self(inner, None);
+                if incoming.resource == INQUIRY {
+                    server::answer_inquiry(functions, incoming).await;
+                } else if incoming.resource == DESCRIBE {
+                    description::answer(functions, incoming).await;
+                } else {
+                    server::answer(functions, incoming).await;
                 }
-            }
-        });
+            },
+        );
         functions
     }
 

@@ -14,7 +14,7 @@
 
 use {
     super::admission::Validators,
-    mosaik_peers::util::FunctionId,
+    mosaik_peers::util::{FunctionId, prefix},
     mosaik_primitives::codec::{BoundedDecodeError, Versioned},
     serde::{Deserialize, Serialize},
 };
@@ -44,9 +44,7 @@ impl Requirements {
         let fingerprints = |validators: &Validators| {
             let described = validators.iter().take(MAX_VALIDATORS);
             let hashes = described.map(|validator| validator.signature().derive("fingerprint"));
-            hashes
-                .map(|hash| *hash.as_bytes().first_chunk().expect("32 bytes"))
-                .collect()
+            hashes.map(|hash| prefix(&hash)).collect()
         };
         Self {
             callers: fingerprints(caller_auth),

@@ -66,14 +66,9 @@ impl TraceContext {
 
 impl fmt::Display for TraceContext {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let hex = |f: &mut fmt::Formatter<'_>, bytes: &[u8]| {
-            bytes.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
-        };
-        f.write_str("00-")?;
-        hex(f, &self.trace_id)?;
-        f.write_str("-")?;
-        hex(f, &self.parent_id)?;
-        write!(f, "-{:02x}", self.flags)
+        let trace_id = u128::from_be_bytes(self.trace_id);
+        let parent_id = u64::from_be_bytes(self.parent_id);
+        write!(f, "00-{trace_id:032x}-{parent_id:016x}-{:02x}", self.flags)
     }
 }
 

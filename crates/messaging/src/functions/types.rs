@@ -10,6 +10,7 @@ use {
     mosaik_peers::{
         dynamic::{Node, Value, ValueError},
         primitives::Datum,
+        util::prefix,
     },
     mosaik_primitives::{
         Digest,
@@ -157,15 +158,13 @@ impl Types {
 
     fn new(shapes: [Option<Arc<Shape>>; 3], chosen: Shapes) -> Self {
         let wire = describe(shapes.each_ref(), Shape::to_exact_wire);
-        let digest = Digest::hash(&wire);
-        let (first, _) = digest.as_bytes().split_first_chunk().expect("32 bytes");
         let [request, answer, error] = shapes;
         Self {
             request,
             answer,
             error,
             chosen,
-            fingerprint: u64::from_le_bytes(*first),
+            fingerprint: u64::from_le_bytes(prefix(&Digest::hash(&wire))),
             wire,
         }
     }

@@ -13,7 +13,7 @@
 //! Varints are LEB128, at most five bytes. The length is bounded before anything is allocated.
 
 use {
-    bytes::{BufMut, BytesMut},
+    bytes::{BufMut, Bytes, BytesMut},
     mosaik_primitives::varint,
 };
 
@@ -158,6 +158,14 @@ pub(super) fn parse(bytes: &[u8], max: usize) -> Result<Parsed<'_>, FrameError> 
         Some(item) => Ok(Parsed::Frame(Frame::Item(item), at + len)),
         None => Ok(Parsed::Incomplete(at + len)),
     }
+}
+
+/// Splits `bytes` into their whole frames.
+pub(super) fn split(mut bytes: Bytes) -> impl Iterator<Item = Bytes> {
+    core::iter::from_fn(move || match parse(&bytes, usize::MAX) {
+        Ok(Parsed::Frame(_, len)) => Some(bytes.split_to(len)),
+        _ => None,
+    })
 }
 
 fn parse_control(bytes: &[u8], at: usize) -> Result<Parsed<'_>, FrameError> {

@@ -59,15 +59,8 @@ impl Streams {
             served: TaskTracker::new(),
             closing: CancellationToken::new(),
         }));
-        // A weak reference avoids a cycle between the links and the streams.
-        let weak = Arc::downgrade(&streams.0);
-        links.serve(Protocol::Stream, move |incoming| {
-            let streams = weak.upgrade().map(Self);
-            async move {
-                if let Some(streams) = streams {
-                    server::subscribe(streams, incoming).await;
-                }
-            }
+        links.serve_for(&streams.0, Protocol::Stream, |inner, incoming| {
+            server::subscribe(Self(inner), incoming)
         });
         streams
     }
@@ -137,7 +130,7 @@ impl Streams {
         // Cancel first, so that any producer created from now on starts out closed.
         self.0.closing.cancel();
         for producer in &self.producers() {
-            producer.close();
+            producer.shared.close();
             producer.shared.begin_shutdown();
         }
         self.0.served.close();

@@ -5,7 +5,7 @@ use {
         engine::{Answered, EncodedCall, Failure},
         pool::Pool,
         record::{Pending, Slot},
-        stream::TicketWatch,
+        stream::{Responses, TicketWatch},
     },
     crate::functions::{
         handler::server,
@@ -101,7 +101,7 @@ impl Pool {
                 }
                 match answered {
                     Answered::One(..) => pending.answered(),
-                    Answered::Many { pending: first, .. } => *first = Some(pending),
+                    Answered::Many(responses) => responses.pending = Some(pending),
                 }
             }
             Ended::NotRun(NotRunCause::Rejected(reason)) => {
@@ -269,14 +269,13 @@ impl Pool {
             let ticket_watch = self
                 .watch_tickets(to)
                 .map(|lost| TicketWatch::watch(tasks, lost));
-            return Ended::Settled(Ok(Answered::Many {
-                ticket_watch,
-                readings,
+            return Ended::Settled(Ok(Answered::Many(Responses {
                 frames,
-                link,
-                slot: slot.clone(),
+                readings,
                 pending: None,
-            }));
+                ticket_watch,
+                _held: (link, slot.clone()),
+            })));
         }
         match wire::next(answering.rest(), &mut None, max).await {
             Ok(frame) => {

@@ -10,10 +10,10 @@ use {
         attempt::{Ended, NotRunCause},
         pool::{Choice, Pool, Tried},
         prefer::Preference,
-        record::{Pending, Slot},
-        stream::TicketWatch,
+        record::Slot,
+        stream::Responses,
     },
-    crate::functions::{status::CandidateInfo, trace::TraceContext, types::Readings, wire::Frames},
+    crate::functions::{status::CandidateInfo, trace::TraceContext, types::Readings},
     bytes::Bytes,
     core::{
         future::pending,
@@ -30,9 +30,9 @@ use {
                     NotAllowed, NotGranted, RequestTooLarge, TooManyKeys,
                 },
             },
-            links::{LinkError, LinkUse},
+            links::LinkError,
         },
-        util::PeerId,
+        util::{PeerId, sleep_until_some},
     },
     mosaik_primitives::{Digest, EncodeError, shape::Mismatch},
     std::sync::Arc,
@@ -70,15 +70,7 @@ pub(super) struct EncodedCall {
 pub(super) enum Answered {
     /// The result of a non-streaming call: the encoded value or the encoded application error.
     One(Result<Bytes, Bytes>, Readings),
-    Many {
-        readings: Readings,
-        frames: Frames,
-        link: Option<LinkUse>,
-        ticket_watch: Option<TicketWatch>,
-        slot: Slot,
-        /// Set when the attempt returns, and settled by the first frame.
-        pending: Option<Pending>,
-    },
+    Many(Responses),
 }
 
 #[derive(Debug)]
@@ -415,15 +407,9 @@ impl Pool {
                 Choice::Later(until) => Some(until),
                 Choice::NoHandlers => None,
             };
-            let later = async {
-                match later {
-                    Some(until) => tokio::time::sleep_until(until).await,
-                    None => pending().await,
-                }
-            };
             tokio::select! {
                 () = slot_freed => {}
-                () = later => {}
+                () = sleep_until_some(later) => {}
                 () = tasks.cancelled() => {}
                 Ok(()) = candidates.changed() => {
                     // The handlers have changed, so one that refused the call may now accept it.

@@ -12,8 +12,9 @@ use {
         context::Inherited,
         status::{CandidatesMap, When},
         trace::{TraceContext, fitted_state},
-        types,
+        types::{self, Readings},
     },
+    bytes::Bytes,
     core::{future::IntoFuture, marker::PhantomData, time::Duration},
     futures::{FutureExt, future::BoxFuture},
     mosaik_peers::{
@@ -142,10 +143,8 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         let (timeout, encoded_call) = (call.timeout, call.encode(true)?);
         let candidate = self.pool.candidates.borrow().get(peer).cloned();
         let candidate = candidate.ok_or(CallError::Unavailable)?;
-        Ok(decode_stream(
-            self.pool.call_once(&candidate, &encoded_call).await?,
-            timeout,
-        ))
+        let answered = self.pool.call_once(&candidate, &encoded_call).await?;
+        Ok(Answers::new(answered, timeout))
     }
 
     #[doc(hidden)]
@@ -263,10 +262,8 @@ impl<Req: Datum, Res: Datum, E: Datum> Call<'_, Req, Res, E> {
     pub async fn stream(self) -> Result<Answers<Res, E>, CallError<E>> {
         let (caller, timeout) = (self.caller, self.timeout);
         let encoded_call = self.encode(true)?;
-        Ok(decode_stream(
-            caller.pool.call(&encoded_call).await?,
-            timeout,
-        ))
+        let answered = caller.pool.call(&encoded_call).await?;
+        Ok(Answers::new(answered, timeout))
     }
 
     fn encode(self, many: bool) -> Result<EncodedCall, CallError<E>> {
@@ -294,16 +291,22 @@ impl<Req: Datum, Res: Datum, E: Datum> Call<'_, Req, Res, E> {
 
 fn decode_unary<Res: Datum, E: Datum>(answered: Answered) -> Result<Res, CallError<E>> {
     match answered {
-        Answered::One(Ok(answer), readings) => {
-            let answer = readings.answer.decode(&answer);
-            answer.map_err(|error| CallError::Decode(error.into()))
-        }
-        Answered::One(Err(error), readings) => match readings.error.decode(&error) {
-            Ok(error) => Err(CallError::Application(error)),
-            Err(error) => Err(CallError::Decode(error.into())),
-        },
-        Answered::Many { .. } => unreachable!("the call requested a single response"),
+        Answered::One(response, readings) => decode(response, &readings),
+        Answered::Many(_) => unreachable!("the call requested a single response"),
     }
+}
+
+/// Decodes a handler's answer or application error.
+pub(super) fn decode<Res: Datum, E: Datum>(
+    response: Result<Bytes, Bytes>,
+    readings: &Readings,
+) -> Result<Res, CallError<E>> {
+    let decoded = match response {
+        Ok(answer) => readings.answer.decode(&answer).map(Ok),
+        Err(error) => readings.error.decode(&error).map(Err),
+    };
+    let result = decoded.map_err(|error| CallError::Decode(error.into()))?;
+    result.map_err(CallError::Application)
 }
 
 impl<'c, Req: Datum, Res: Datum, E: Datum> IntoFuture for Call<'c, Req, Res, E> {
@@ -321,26 +324,5 @@ impl_debug! {
         timeout,
         key,
         ..
-    }
-}
-
-fn decode_stream<Res: Datum, E: Datum>(answered: Answered, timeout: Duration) -> Answers<Res, E> {
-    match answered {
-        Answered::Many {
-            readings,
-            frames,
-            link,
-            ticket_watch,
-            slot,
-            pending,
-        } => Answers::new(
-            frames,
-            readings,
-            (link, slot),
-            ticket_watch,
-            pending,
-            timeout,
-        ),
-        Answered::One(..) => unreachable!("the call requested a stream"),
     }
 }

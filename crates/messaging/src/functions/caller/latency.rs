@@ -7,8 +7,10 @@ const MAX_SAMPLES: usize = 256;
 const SORT_INTERVAL: usize = 32;
 
 /// A ring buffer of one caller's latency samples.
+#[derive(Default)]
 pub(super) struct Latencies(Mutex<Latest>);
 
+#[derive(Default)]
 struct Latest {
     took_us: Vec<u32>,
     next: usize,
@@ -17,15 +19,6 @@ struct Latest {
 }
 
 impl Latencies {
-    pub(super) const fn new() -> Self {
-        Self(Mutex::new(Latest {
-            took_us: Vec::new(),
-            next: 0,
-            since: 0,
-            sorted: Vec::new(),
-        }))
-    }
-
     pub(super) fn add(&self, took: Duration) {
         let took_us = u32::try_from(took.as_micros()).unwrap_or(u32::MAX);
         let mut latest = self.0.lock();
@@ -60,7 +53,7 @@ mod tests {
 
     #[test]
     fn percentile_needs_enough_samples_and_tracks_recent_ones() {
-        let latencies = Latencies::new();
+        let latencies = Latencies::default();
         let ms = Duration::from_millis;
         (0..SORT_INTERVAL - 1).for_each(|_| latencies.add(ms(1)));
         assert_eq!(latencies.percentile(0.5), None);

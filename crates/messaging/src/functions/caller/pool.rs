@@ -142,7 +142,7 @@ impl Pool {
             mismatch: Mutex::default(),
             ungranted: Mutex::default(),
             budget: Budget::new(),
-            latencies: Latencies::new(),
+            latencies: Latencies::default(),
             slot_freed: Arc::new(Notify::new()),
             kept: Notify::new(),
             choice_count: AtomicU64::new(0),

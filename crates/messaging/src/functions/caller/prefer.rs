@@ -3,8 +3,7 @@
 use {
     crate::functions::status::CandidateInfo,
     core::{fmt, time::Duration},
-    mosaik_peers::primitives::UniqueId,
-    mosaik_primitives::Digest,
+    mosaik_peers::{primitives::UniqueId, util::prefix},
     std::sync::Arc,
 };
 
@@ -97,9 +96,7 @@ impl Preference {
 
 /// Hashes the key with the handler's id, so all callers rank handlers alike (rendezvous hashing).
 fn weight(key: &UniqueId, candidate: &CandidateInfo) -> u64 {
-    let weight: Digest = key.derive(candidate.entry().id().as_bytes());
-    let (first, _) = weight.as_bytes().split_first_chunk().expect("32 bytes");
-    u64::from_le_bytes(*first)
+    u64::from_le_bytes(prefix(&key.derive(candidate.entry().id().as_bytes())))
 }
 
 impl fmt::Debug for Preference {

@@ -3,7 +3,9 @@
 use {
     super::{
         attempt::ticket_lost,
+        engine::Answered,
         error::{AnswerTooLarge, CallError},
+        handle::decode,
         record::{Pending, Slot},
     },
     crate::functions::{
@@ -43,14 +45,15 @@ pub struct Answers<Res: Datum, E: Datum = ()> {
     types: PhantomData<fn() -> Result<Res, E>>,
 }
 
-struct Reading {
-    frames: Frames,
-    readings: Readings,
-    timeout: Duration,
-    /// Present until the first frame arrives, because a hung handler still accepts the call.
-    pending: Option<Pending>,
-    ticket_watch: Option<TicketWatch>,
-    _held: Held,
+/// The encoded responses of a streaming call that a handler has accepted.
+pub(super) struct Responses {
+    pub(super) frames: Frames,
+    pub(super) readings: Readings,
+    /// Set when the attempt returns, and present until the first frame arrives, because a hung
+    /// handler still accepts the call.
+    pub(super) pending: Option<Pending>,
+    pub(super) ticket_watch: Option<TicketWatch>,
+    pub(super) _held: Held,
 }
 
 /// Signals when the handler of a streaming call has lost its ticket.
@@ -79,26 +82,14 @@ impl TicketWatch {
 type Held = (Option<LinkUse>, Slot);
 
 impl<Res: Datum, E: Datum> Answers<Res, E> {
-    pub(super) fn new(
-        frames: Frames,
-        readings: Readings,
-        held: Held,
-        ticket_watch: Option<TicketWatch>,
-        pending: Option<Pending>,
-        timeout: Duration,
-    ) -> Self {
-        let reading = Reading {
-            frames,
-            readings,
-            timeout,
-            pending,
-            ticket_watch,
-            _held: held,
+    pub(super) fn new(answered: Answered, timeout: Duration) -> Self {
+        let Answered::Many(responses) = answered else {
+            unreachable!("the call requested a stream");
         };
-        let answers = futures::stream::unfold(Some(reading), |reading| async {
-            let mut reading = reading?;
-            match reading.next().await? {
-                Ok(answer) => Some((Ok(answer), Some(reading))),
+        let answers = futures::stream::unfold(Some(responses), move |responses| async move {
+            let mut responses = responses?;
+            match responses.next(timeout).await? {
+                Ok(answer) => Some((Ok(answer), Some(responses))),
                 Err(error) => Some((Err(error), None)),
             }
         });
@@ -109,9 +100,12 @@ impl<Res: Datum, E: Datum> Answers<Res, E> {
     }
 }
 
-impl Reading {
-    async fn next<Res: Datum, E: Datum>(&mut self) -> Option<Result<Res, CallError<E>>> {
-        let frame = tokio::time::timeout(self.timeout, self.frames.next());
+impl Responses {
+    async fn next<Res: Datum, E: Datum>(
+        &mut self,
+        timeout: Duration,
+    ) -> Option<Result<Res, CallError<E>>> {
+        let frame = tokio::time::timeout(timeout, self.frames.next());
         let frame = match &self.ticket_watch {
             None => frame.await,
             Some(ticket_watch) => tokio::select! {
@@ -133,14 +127,8 @@ impl Reading {
         Some(match frame {
             Err(_) => Err(CallError::Timeout),
             Ok(Ok(Frame::End)) => return None,
-            Ok(Ok(Frame::Answer(answer))) => {
-                let answer = self.readings.answer.decode(&answer);
-                answer.map_err(|error| CallError::Decode(error.into()))
-            }
-            Ok(Ok(Frame::Error(error))) => Err(match self.readings.error.decode(&error) {
-                Ok(error) => CallError::Application(error),
-                Err(error) => CallError::Decode(error.into()),
-            }),
+            Ok(Ok(Frame::Answer(answer))) => decode(Ok(answer), &self.readings),
+            Ok(Ok(Frame::Error(error))) => decode(Err(error), &self.readings),
             Ok(Ok(Frame::Failure(code))) => Err(failure(code)),
             Ok(Err(FrameError::TooLarge { .. })) => Err(CallError::Decode(AnswerTooLarge.into())),
             Ok(Err(error)) => Err(CallError::Unknown(error.into())),

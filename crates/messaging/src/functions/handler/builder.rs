@@ -4,7 +4,7 @@ use {
     super::{
         handle::Handler,
         keys::{KeyStore, SharedKeys},
-        run::{Many, One},
+        run,
         serving::{Serve, Serving, Stats},
         timing::Timing,
     },
@@ -194,11 +194,8 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
         F: Fn(Req, CallContext) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Res, E>> + Send + 'static,
     {
-        let serve = One::<F, (Req, Res, E)> {
-            function: Arc::new((f, self.shapes.clone())),
-            types: PhantomData,
-        };
-        self.open(Box::new(serve), false)
+        let serve = run::one(f, self.shapes.clone());
+        self.open(serve, false)
     }
 
     /// Like [`Builder::serve`], with a [`Function`].
@@ -224,18 +221,11 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
         F: Fn(Req, CallContext) -> S + Send + Sync + 'static,
         S: Stream<Item = Result<Res, E>> + Send + 'static,
     {
-        let serve = Many::<F, (Req, Res, E)> {
-            function: Arc::new((f, self.shapes.clone())),
-            types: PhantomData,
-        };
-        self.open(Box::new(serve), true)
+        let serve = run::many(f, self.shapes.clone());
+        self.open(serve, true)
     }
 
-    fn open(
-        mut self,
-        serve: Box<dyn Serve>,
-        many: bool,
-    ) -> Result<Handler<Req, Res, E>, BuilderError> {
+    fn open(mut self, serve: Serve, many: bool) -> Result<Handler<Req, Res, E>, BuilderError> {
         let network = self.functions.0.links.network_id();
         let base = self.config.function_id.unwrap_or_else(by_types::<Req, Res>);
         let gate = self

@@ -7,17 +7,14 @@ use {
         types::{self, Shapes},
     },
     bytes::Bytes,
-    core::{any::Any, future::Future, marker::PhantomData, panic::AssertUnwindSafe},
+    core::{any::Any, future::Future, panic::AssertUnwindSafe},
     futures::{FutureExt, Stream, StreamExt, future::BoxFuture, stream::BoxStream},
     mosaik_peers::{
         primitives::Datum,
         transport::close::{Reason, functions::HandlerFailure},
         util::logged::AlreadyLogged,
     },
-    mosaik_primitives::{
-        Unreadable,
-        shape::{Reading, Shape},
-    },
+    mosaik_primitives::shape::Shape,
     std::sync::Arc,
 };
 
@@ -70,14 +67,8 @@ pub(super) enum Work {
     Many(BoxStream<'static, Outcome>),
 }
 
-/// A function that returns a single response.
-pub(super) struct One<F, Types> {
-    /// The function, and the shapes that were chosen for it at run time.
-    pub(super) function: Arc<(F, Shapes)>,
-    pub(super) types: PhantomData<fn() -> Types>,
-}
-
-impl<F, Fut, Req, Res, E> Serve for One<F, (Req, Res, E)>
+/// Serves a function that returns a single response. `shapes` were chosen for it at run time.
+pub(super) fn one<F, Fut, Req, Res, E>(function: F, shapes: Shapes) -> Serve
 where
     F: Fn(Req, CallContext) -> Fut + Send + Sync + 'static,
     Fut: Future<Output = Result<Res, E>> + Send + 'static,
@@ -85,14 +76,10 @@ where
     Res: Datum,
     E: Datum,
 {
-    fn work(
-        &self,
-        request: &[u8],
-        reading: &Reading,
-        context: CallContext,
-    ) -> Result<Work, Unreadable> {
+    let function = Arc::new((function, shapes));
+    Box::new(move |request, reading, context| {
         let request: Req = reading.decode(request)?;
-        let function = Arc::clone(&self.function);
+        let function = Arc::clone(&function);
         // The application is responsible for any state that its panic leaves inconsistent.
         let work = AssertUnwindSafe(async move {
             let (function, shapes) = &*function;
@@ -104,17 +91,11 @@ where
             .catch_unwind()
             .map(|done| done.unwrap_or_else(|panic| Outcome::of_panic(&*panic)));
         Ok(Work::One(caught.boxed()))
-    }
+    })
 }
 
-/// A streaming function.
-pub(super) struct Many<F, Types> {
-    /// The function, and the shapes that were chosen for it at run time.
-    pub(super) function: Arc<(F, Shapes)>,
-    pub(super) types: PhantomData<fn() -> Types>,
-}
-
-impl<F, S, Req, Res, E> Serve for Many<F, (Req, Res, E)>
+/// Serves a streaming function. `shapes` were chosen for it at run time.
+pub(super) fn many<F, S, Req, Res, E>(function: F, shapes: Shapes) -> Serve
 where
     F: Fn(Req, CallContext) -> S + Send + Sync + 'static,
     S: Stream<Item = Result<Res, E>> + Send + 'static,
@@ -122,14 +103,10 @@ where
     Res: Datum,
     E: Datum,
 {
-    fn work(
-        &self,
-        request: &[u8],
-        reading: &Reading,
-        context: CallContext,
-    ) -> Result<Work, Unreadable> {
+    let function = Arc::new((function, shapes));
+    Box::new(move |request, reading, context| {
         let request: Req = reading.decode(request)?;
-        let function = Arc::clone(&self.function);
+        let function = Arc::clone(&function);
         let answers = async move {
             let answers = (function.0)(request, context);
             answers.map(move |one| Outcome::of(&one, &function.1))
@@ -139,5 +116,5 @@ where
         let answers = AssertUnwindSafe(answers).catch_unwind();
         let answers = answers.map(|done| done.unwrap_or_else(|panic| Outcome::of_panic(&*panic)));
         Ok(Work::Many(answers.boxed()))
-    }
+    })
 }

@@ -200,16 +200,8 @@ async fn execute(
         Err(reason) => return Err((begun, reason)),
     };
     let (serving, ask, deadline) = (call.serving, call.ask, call.deadline);
-    let context = CallContext::new(
-        call.caller,
-        deadline,
-        ask.key,
-        ask.trace,
-        ask.trace_state
-            .as_deref()
-            .and_then(crate::functions::trace::fitted_state),
-    );
-    let work = || serving.serve.work(&request, &call.reading, context.clone());
+    let context = CallContext::new(call.caller, deadline, &ask);
+    let work = || (serving.serve)(&request, &call.reading, context.clone());
     let work = || mosaik_primitives::sharing::from_buffer(&request, work);
     let work = match tickets::ask("decoding a request", work) {
         Some(Ok(work)) => work,

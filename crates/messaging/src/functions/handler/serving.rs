@@ -49,16 +49,9 @@ impl Stats {
     }
 }
 
-/// Decodes requests and executes them.
-pub(super) trait Serve: Send + Sync {
-    /// Prepares a request for execution without starting it.
-    fn work(
-        &self,
-        request: &[u8],
-        reading: &Reading,
-        context: CallContext,
-    ) -> Result<Work, Unreadable>;
-}
+/// Decodes a request, and prepares it for execution without starting it.
+pub(super) type Serve =
+    Box<dyn Fn(&[u8], &Reading, CallContext) -> Result<Work, Unreadable> + Send + Sync>;
 
 /// The handler state shared by its calls.
 pub(in crate::functions) struct Serving {
@@ -71,7 +64,7 @@ pub(in crate::functions) struct Serving {
     pub(super) types: Types,
     /// Callers whose type mismatch was already logged.
     pub(super) logged: LogOnce,
-    pub(super) serve: Box<dyn Serve>,
+    pub(super) serve: Serve,
     /// Whether the function returns a stream.
     pub(super) many: bool,
     pub(super) stats: Stats,

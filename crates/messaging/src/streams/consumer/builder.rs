@@ -368,7 +368,7 @@ impl Shared {
             subject.clone(),
         );
         let labels = streams.labels(&config.stream_id);
-        let channels = ChannelsSender::new();
+        let channels = ChannelsSender::default();
         let conditions = (config.online_when)(ChannelConditions::new(channels.subscribe(), 1));
         let online = Online::new(conditions.is_condition_met());
         let when = When::new(online.subscribe(), channels.subscribe());

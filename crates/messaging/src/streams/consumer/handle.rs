@@ -11,7 +11,7 @@ use {
     crate::streams::status::{ChannelInfo, Stats, When},
     core::{
         pin::Pin,
-        task::{Context, Poll},
+        task::{Context, Poll, ready},
     },
     futures::{Stream, StreamExt},
     mosaik_peers::{
@@ -210,12 +210,8 @@ impl<D: Datum> Stream for Consumer<D> {
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<D>> {
         let this = &mut *self;
         let taken = this.taken.get_mut();
-        if taken.is_empty() {
-            match this.queue.poll_take(taken, Some(cx)) {
-                Poll::Ready(Some(())) => {}
-                Poll::Ready(None) => return Poll::Ready(None),
-                Poll::Pending => return Poll::Pending,
-            }
+        if taken.is_empty() && ready!(this.queue.poll_take(taken, Some(cx))).is_none() {
+            return Poll::Ready(None);
         }
         this.shared.taken.add();
         Poll::Ready(taken.pop_front())

@@ -4,7 +4,7 @@
 
 use {
     crate::streams::greeting::{Resume, Subscribed},
-    mosaik_peers::util::PeerId,
+    mosaik_peers::util::{PeerId, push_bounded},
     parking_lot::Mutex,
     std::collections::VecDeque,
 };
@@ -25,10 +25,7 @@ impl ResumeOffsets {
 
     fn remember(&mut self, producer: PeerId, resume: Resume) {
         self.0.retain(|(peer, _)| *peer != producer);
-        if self.0.len() == MAX_OFFSETS {
-            self.0.pop_front();
-        }
-        self.0.push_back((producer, resume));
+        push_bounded(&mut self.0, (producer, resume), MAX_OFFSETS);
     }
 }
 

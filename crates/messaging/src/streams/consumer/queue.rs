@@ -251,14 +251,7 @@ impl<D> Queue<D> {
 
     /// Adds a gap after the queued items.
     pub(super) fn push_gap(&self, gap: Gap) {
-        let receiver = {
-            let mut state = self.0.lock();
-            state.gap = Some(state.gap.map_or(gap, |first| first.and(gap)));
-            state.receiver.take()
-        };
-        if let Some(receiver) = receiver {
-            receiver.wake();
-        }
+        self.stop_receiver(|state| state.gap = Some(state.gap.map_or(gap, |first| first.and(gap))));
     }
 
     /// Removes the gap, unless items are queued before it.
@@ -281,9 +274,14 @@ impl<D> Queue<D> {
 
     /// Closes the queue. Queued items can still be taken.
     pub(super) fn close(&self) {
+        self.stop_receiver(|state| state.closed = true);
+    }
+
+    /// Records with `mark` why no more items follow, and wakes the receiver.
+    fn stop_receiver(&self, mark: impl FnOnce(&mut State<D>)) {
         let receiver = {
             let mut state = self.0.lock();
-            state.closed = true;
+            mark(&mut state);
             state.receiver.take()
         };
         if let Some(receiver) = receiver {

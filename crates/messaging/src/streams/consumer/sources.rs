@@ -63,12 +63,20 @@ struct Tracked {
 }
 
 impl Tracked {
+    /// Returns the totals, including the current subscription.
+    fn totals(&self) -> Source {
+        let mut source = self.source;
+        if let Some(stats) = &self.current {
+            source.received += stats.datums() as u64;
+            source.missed += stats.missed() as u64;
+        }
+        source
+    }
+
     /// Adds the counts of the subscription that just ended to the totals.
     fn settle(&mut self) {
-        if let Some(stats) = self.current.take() {
-            self.source.received += stats.datums() as u64;
-            self.source.missed += stats.missed() as u64;
-        }
+        self.source = self.totals();
+        self.current = None;
     }
 }
 
@@ -173,16 +181,7 @@ impl Sources {
     }
 
     pub(super) fn all(&self) -> Vec<Source> {
-        let known = self.known.lock();
-        let with_current = |one: &Tracked| {
-            let mut source = one.source;
-            if let Some(stats) = &one.current {
-                source.received += stats.datums() as u64;
-                source.missed += stats.missed() as u64;
-            }
-            source
-        };
-        known.values().map(with_current).collect()
+        self.known.lock().values().map(Tracked::totals).collect()
     }
 
     /// Returns whether at least one producer is known and all have finished.

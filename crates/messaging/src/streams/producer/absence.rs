@@ -7,7 +7,10 @@
 use {
     super::fanout::SubscriptionId,
     crate::streams::greeting::Resume,
-    mosaik_peers::{primitives::Datum, util::PeerId},
+    mosaik_peers::{
+        primitives::Datum,
+        util::{PeerId, push_bounded},
+    },
     mosaik_protocol::subscription::Selector,
     std::{
         collections::VecDeque,
@@ -74,10 +77,7 @@ pub(super) struct Absences(VecDeque<Absent>);
 impl Absences {
     pub(super) fn remember(&mut self, of: FilteredSubscription, offered: u64, since: Instant) {
         self.forget(since);
-        if self.0.len() == ABSENT_MAX {
-            self.0.pop_front();
-        }
-        self.0.push_back(Absent { of, offered, since });
+        push_bounded(&mut self.0, Absent { of, offered, since }, ABSENT_MAX);
     }
 
     fn forget(&mut self, now: Instant) {
@@ -124,7 +124,6 @@ mod tests {
                 shared::{Meter, Next, Shared, Subscription},
                 writer::Ended,
             },
-            status::ChannelsSender,
         },
         bytes::BytesMut,
         core::task::{Context, Poll, Waker},
@@ -152,10 +151,9 @@ mod tests {
             resume_window: Duration::ZERO,
         };
         let meter = Meter::new(&["network", "stream"].map(|key| (key, String::new())));
-        let channels = ChannelsSender::new();
         let policy = Policy::new(&config.network_id, "a test", |_| true, &[]);
         let matches: super::super::shared::Matches = Box::new(|_, _| true);
-        let shared = Shared::new(config, policy, SESSION, matches, channels, meter, 1 << 20);
+        let shared = Shared::new(config, policy, SESSION, matches, meter, 1 << 20);
         Arc::new(shared)
     }
 

@@ -7,10 +7,11 @@ use {
         discovery::{Discovery, eligibility::RTT_CHECK_INTERVAL},
         peer::{PeerEntryVersion, PeerInfo},
         tickets::{Expiration, RECHECK_INTERVAL},
+        util::sleep_until_some,
     },
     parking_lot::Mutex,
     std::{collections::HashMap, sync::Arc},
-    tokio::sync::watch,
+    tokio::{sync::watch, time::Instant},
 };
 
 /// Resolves when a consumer's round-trip time exceeds this node's limit. Measures it if unknown.
@@ -108,14 +109,8 @@ pub(in crate::streams) async fn expired<T>(
         if left.is_some_and(|left| left.is_zero()) {
             return;
         }
-        let wait = async {
-            match left {
-                Some(left) => tokio::time::sleep(left).await,
-                None => pending().await,
-            }
-        };
         tokio::select! {
-            () = wait => {}
+            () = sleep_until_some(left.map(|left| Instant::now() + left)) => {}
             // Start over after a renewal. If the sender is gone, just keep waiting for the expiry.
             Ok(()) = admission.changed() => {}
         }

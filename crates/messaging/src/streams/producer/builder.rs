@@ -12,7 +12,7 @@ use {
         Streams,
         frame::{self, Frame, Parsed},
         inspection::default_id,
-        status::{ChannelConditions, ChannelsSender},
+        status::ChannelConditions,
         types::{Offered, Typing},
     },
     core::{any::TypeId, time::Duration},
@@ -22,9 +22,8 @@ use {
         peer::PeerInfo,
         primitives::Datum,
         tickets::{Policy, Require, TicketValidator, also_require},
-        util::{NetworkId, StreamId, impl_debug},
+        util::{NetworkId, StreamId, impl_debug, random_u64},
     },
-    mosaik_primitives::Digest,
     std::sync::{Arc, Weak},
     tokio::sync::mpsc::UnboundedSender,
 };
@@ -269,9 +268,9 @@ impl<'s, D: Datum> Builder<'s, D> {
         let shared = Arc::new(Shared::new(
             self.config,
             policy,
-            session(),
+            // The session id is random, so that a subscription cannot resume on another producer.
+            random_u64(),
             matches::<D>(Arc::clone(&offered)),
-            ChannelsSender::new(),
             Meter::new(&labels),
             streams.0.links.limits().producer_bytes,
         ));
@@ -300,13 +299,6 @@ impl<'s, D: Datum> Builder<'s, D> {
         waiting::name_by_type::<D>(&streams.0.discovery, &stream_id);
         Ok(Producer::new(core))
     }
-}
-
-/// Generates a random session id, so that a subscription cannot resume on a different producer.
-fn session() -> u64 {
-    let mut session = [0; 8];
-    session.copy_from_slice(&Digest::random().as_bytes()[..8]);
-    u64::from_le_bytes(session)
 }
 
 /// Finds a stream's open producer of type `D`. Must not drop a producer handle: dropping the last

@@ -61,7 +61,7 @@ impl Chunk {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Subscription {
     /// Offset of the next item in the ring. Unused by filtered subscriptions.
     cursor: u64,
@@ -103,9 +103,17 @@ impl Subscription {
         self.offered(head)
             .saturating_sub(self.unconfirmed.confirmed)
     }
+
+    /// If the writer is parked, moves its waker to `wake`, and lowers the count of `parked` writers.
+    fn unpark(&mut self, parked: &mut usize, wake: &mut Vec<Waker>) {
+        if let Some(waker) = self.waker.take() {
+            *parked -= 1;
+            wake.push(waker);
+        }
+    }
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Capacity {
     pub(super) items: usize,
     pub(super) bytes: usize,
@@ -126,7 +134,7 @@ impl Capacity {
 
 /// A producer's queue, kept in a mutex. Methods collect wakers in their `wake` argument, and the
 /// caller wakes them after releasing the mutex.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Fanout {
     capacity: Capacity,
     /// Whether the queue is lossless, retaining sent items until they are confirmed.
@@ -161,22 +169,9 @@ impl Fanout {
         Self {
             capacity,
             is_lossless,
-            ring: VecDeque::new(),
-            ring_bytes: 0,
-            open: BytesMut::new(),
-            open_items: 0,
-            open_payload: 0,
             holds_first: true,
-            may_release_first: false,
-            head: 0,
             next_id: 1,
-            subscriptions: BTreeMap::new(),
-            unfiltered: 0,
-            filtered: 0,
-            parked: 0,
-            refused: false,
-            has_full_pool: false,
-            closed: false,
+            ..Self::default()
         }
     }
 
@@ -259,10 +254,7 @@ impl Fanout {
             .values_mut()
             .filter(|one| !one.is_filtered)
         {
-            if let Some(waker) = subscription.waker.take() {
-                self.parked -= 1;
-                wake.push(waker);
-            }
+            subscription.unpark(&mut self.parked, wake);
         }
     }
 
@@ -277,10 +269,7 @@ impl Fanout {
             subscription.own_offered += 1;
             subscription.own_bytes += frame.len();
             subscription.own.push_back(frame);
-            if let Some(waker) = subscription.waker.take() {
-                self.parked -= 1;
-                wake.push(waker);
-            }
+            subscription.unpark(&mut self.parked, wake);
         }
     }
 
@@ -313,30 +302,34 @@ impl Fanout {
         history: VecDeque<Bytes>,
     ) -> (SubscriptionId, Arc<WriterState>) {
         self.seal();
-        let id = self.next_id;
-        self.next_id += 1;
-        let writer_state = Arc::<WriterState>::default();
         if is_filtered {
             self.filtered += 1;
         } else {
             self.unfiltered += 1;
         }
+        self.add(self.head, is_filtered, history)
+    }
+
+    /// Adds a subscription that reads the frames in `own`, and then the ring from `cursor`.
+    fn add(
+        &mut self,
+        cursor: u64,
+        is_filtered: bool,
+        own: VecDeque<Bytes>,
+    ) -> (SubscriptionId, Arc<WriterState>) {
+        let id = self.next_id;
+        self.next_id += 1;
         let subscription = Subscription {
-            cursor: self.head,
-            joined: self.head,
-            own_offered: history.len() as u64,
-            own_bytes: history.iter().map(Bytes::len).sum(),
-            own: history,
+            cursor,
+            joined: cursor,
+            own_offered: own.len() as u64,
+            own_bytes: own.iter().map(Bytes::len).sum(),
+            own,
             is_filtered,
-            is_worker: false,
-            waker: None,
-            disconnect: None,
-            passed_bytes: 0,
-            writer_state: Arc::clone(&writer_state),
-            in_flight: None,
-            unconfirmed: Unconfirmed::default(),
             served: true,
+            ..Subscription::default()
         };
+        let writer_state = Arc::clone(&subscription.writer_state);
         self.subscriptions.insert(id, subscription);
         (id, writer_state)
     }
@@ -511,10 +504,7 @@ impl Fanout {
     pub(super) fn disconnect(&mut self, id: SubscriptionId, reason: Reason, wake: &mut Vec<Waker>) {
         if let Some(subscription) = self.subscriptions.get_mut(&id) {
             subscription.disconnect.get_or_insert(reason);
-            if let Some(waker) = subscription.waker.take() {
-                self.parked -= 1;
-                wake.push(waker);
-            }
+            subscription.unpark(&mut self.parked, wake);
             subscription.writer_state.interrupt.notify_one();
         }
     }

@@ -34,6 +34,7 @@ use {
         util::{
             PeerId,
             inspection::{Lasting, report::Subject},
+            push_bounded,
         },
     },
     mosaik_protocol::subscription::Selector,
@@ -66,12 +67,6 @@ pub(in crate::streams) struct Registered {
     /// producer.
     pub(super) core: Arc<dyn Any + Send + Sync>,
     pub(super) offered: Arc<Offered>,
-}
-
-impl Registered {
-    pub(in crate::streams) fn close(&self) {
-        self.shared.close();
-    }
 }
 
 pub(in crate::streams) struct Shared {
@@ -172,10 +167,10 @@ impl Shared {
         policy: Policy,
         session: u64,
         matches: Matches,
-        channels: ChannelsSender,
         meter: Meter,
         max_bytes: usize,
     ) -> Self {
+        let channels = ChannelsSender::default();
         let conditions = (config.online_when)(ChannelConditions::new(channels.subscribe(), 1));
         let online = conditions.is_condition_met();
         let capacity = Capacity {
@@ -221,6 +216,25 @@ impl Shared {
             meter,
             policy,
             config,
+        }
+    }
+
+    /// Runs `change` under the lock. The tasks that `change` collects are woken after unlocking.
+    fn with_state<T>(&self, change: impl FnOnce(&mut State, &mut Vec<Waker>) -> T) -> T {
+        let mut wake = Vec::new();
+        let result = change(&mut self.state.lock(), &mut wake);
+        wake.into_iter().for_each(Waker::wake);
+        result
+    }
+
+    /// Waits until the state satisfies `holds`, and checks again at each notification of `changed`.
+    async fn until(&self, changed: &Notify, holds: impl Fn(&State) -> bool) {
+        loop {
+            let changed = changed.notified();
+            if holds(&self.state.lock()) {
+                return;
+            }
+            changed.await;
         }
     }
 
@@ -369,38 +383,27 @@ impl Shared {
 
     /// Lets a full queue drop the initial items that it keeps for consumers yet to subscribe.
     pub(super) fn allow_first_release(&self) {
-        let mut wake = Vec::new();
-        {
-            let mut state = self.state.lock();
+        self.with_state(|state, wake| {
             state.fanout.allow_first_release();
             wake.append(&mut state.senders);
-        }
-        wake.into_iter().for_each(Waker::wake);
+        });
         self.confirmed.notify_waiters();
     }
 
     /// Stops keeping the stream's first items for consumers that have not subscribed yet.
     pub(super) fn release_first(&self) {
-        let mut wake = Vec::new();
-        {
-            let mut state = self.state.lock();
+        self.with_state(|state, wake| {
             state.fanout.release_first();
             wake.append(&mut state.senders);
-        }
-        wake.into_iter().for_each(Waker::wake);
+        });
         self.confirmed.notify_waiters();
         self.ended.notify_waiters();
     }
 
     /// Resolves once no items need to be kept for consumers that have yet to subscribe.
     pub(in crate::streams) async fn opened(&self) {
-        loop {
-            let changed = self.confirmed.notified();
-            if !self.state.lock().awaits_consumers() {
-                return;
-            }
-            changed.await;
-        }
+        self.until(&self.confirmed, |state| !state.awaits_consumers())
+            .await;
     }
 
     /// Returns whether this producer accepts a new or resumed subscription.
@@ -512,10 +515,7 @@ impl State {
 
 impl History {
     fn push(&mut self, frame: Bytes) {
-        if self.frames.len() == self.items {
-            self.frames.pop_front();
-        }
-        self.frames.push_back(frame);
+        push_bounded(&mut self.frames, frame, self.items);
     }
 
     /// Returns the last `count` items that match `selector`, oldest first.

@@ -100,14 +100,10 @@ impl ChannelInfo {
 }
 
 /// Owns the channel map and notifies watchers of changes.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ChannelsSender(watch::Sender<Arc<ActiveChannelsMap>>);
 
 impl ChannelsSender {
-    pub(crate) fn new() -> Self {
-        Self(watch::Sender::new(Arc::default()))
-    }
-
     pub(crate) fn subscribe(&self) -> watch::Receiver<Arc<ActiveChannelsMap>> {
         self.0.subscribe()
     }
@@ -163,7 +159,7 @@ mod tests {
         let address = iroh::SecretKey::generate().public().into();
         let entry = PeerEntry::starting_now(Digest::from_u8(1), address);
         let peer = PeerInfo::unsigned(Arc::new(entry), None);
-        let (channels, key) = (ChannelsSender::new(), Digest::from_u8(2));
+        let (channels, key) = (ChannelsSender::default(), Digest::from_u8(2));
         let (ended, successor) = (channel(peer.clone()), channel(peer));
         channels.insert(key, ended.clone());
         channels.insert(key, successor.clone());

@@ -67,11 +67,7 @@ impl Stats {
 
     pub(crate) fn set_connected(&self, connected: bool) {
         let mut since = self.connected_at.lock();
-        *since = match (*since, connected) {
-            (Some(since), true) => Some(since),
-            (None, true) => Some(Instant::now()),
-            (_, false) => None,
-        };
+        *since = connected.then(|| since.unwrap_or_else(Instant::now));
     }
 }
 

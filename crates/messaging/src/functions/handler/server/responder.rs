@@ -9,14 +9,17 @@ use {
         wire::{Ask, Frame, Reply},
     },
     bytes::{Bytes, BytesMut},
-    core::future::{Future, pending},
+    core::future::Future,
     iroh::endpoint::{VarInt, WriteError},
-    mosaik_peers::transport::{
-        close::{
-            Cancelled,
-            functions::{AnswerTooLarge, HandlerFailure},
+    mosaik_peers::{
+        transport::{
+            close::{
+                Cancelled,
+                functions::{AnswerTooLarge, HandlerFailure},
+            },
+            links::{Begun, accepted},
         },
-        links::{Begun, accepted},
+        util::sleep_until_some,
     },
     mosaik_primitives::ShortFmtExt,
     std::sync::Arc,
@@ -74,15 +77,9 @@ impl<'f> Responder<'f> {
     ) -> impl Future<Output = ()> + Send + 'static + use<> {
         let stopped = self.begun.send.stopped();
         async move {
-            let late = async {
-                match deadline {
-                    Some(deadline) => tokio::time::sleep_until(deadline).await,
-                    None => pending().await,
-                }
-            };
             tokio::select! {
                 () = stopped => {}
-                () = late => {}
+                () = sleep_until_some(deadline) => {}
             }
         }
     }

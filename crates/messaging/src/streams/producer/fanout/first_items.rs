@@ -2,16 +2,12 @@
 
 use {
     super::{Chunk, Fanout, SubscriptionId},
-    crate::streams::frame::{self, Parsed},
+    crate::streams::frame,
     bytes::Bytes,
 };
 
 fn frames(chunk: &Chunk) -> impl Iterator<Item = Bytes> {
-    let mut bytes = chunk.bytes.clone();
-    core::iter::from_fn(move || match frame::parse(&bytes, usize::MAX) {
-        Ok(Parsed::Frame(_, len)) => Some(bytes.split_to(len)),
-        _ => None,
-    })
+    frame::split(chunk.bytes.clone())
 }
 
 impl Fanout {

@@ -1,8 +1,8 @@
 //! Keeps sent items until they are confirmed, so that a consumer can resume.
 
 use {
-    super::{Fanout, Subscription, SubscriptionId, progress::WriterState},
-    crate::streams::frame::{self, Parsed},
+    super::{Fanout, SubscriptionId, progress::WriterState},
+    crate::streams::frame,
     bytes::Bytes,
     core::task::Waker,
     std::{collections::VecDeque, sync::Arc},
@@ -40,19 +40,11 @@ impl Unconfirmed {
 
     /// Returns the unconfirmed frames, one per item.
     fn rest(self) -> VecDeque<Bytes> {
-        let mut skip = self.confirmed - self.freed;
-        let mut rest = VecDeque::new();
-        for (mut bytes, _) in self.frames {
-            while let Ok(Parsed::Frame(_, len)) = frame::parse(&bytes, usize::MAX) {
-                let item = bytes.split_to(len);
-                if skip > 0 {
-                    skip -= 1;
-                } else {
-                    rest.push_back(item);
-                }
-            }
-        }
-        rest
+        let all = self
+            .frames
+            .into_iter()
+            .flat_map(|(bytes, _)| frame::split(bytes));
+        all.skip((self.confirmed - self.freed) as usize).collect()
     }
 }
 
@@ -89,35 +81,12 @@ impl Fanout {
             return None;
         }
         let mut one = self.subscriptions.remove(&old)?;
-        if let Some(waker) = one.waker.take() {
-            self.parked -= 1;
-            wake.push(waker);
-        }
+        one.unpark(&mut self.parked, wake);
         one.writer_state.interrupt.notify_one();
         one.unconfirmed.confirm(received);
         let mut own = std::mem::take(&mut one.unconfirmed).rest();
         own.append(&mut one.own);
-        let writer_state = Arc::<WriterState>::default();
-        let id = self.next_id;
-        self.next_id += 1;
-        let continued = Subscription {
-            cursor: one.cursor,
-            joined: one.cursor,
-            own_offered: own.len() as u64,
-            own_bytes: own.iter().map(Bytes::len).sum(),
-            own,
-            is_filtered: one.is_filtered,
-            is_worker: false,
-            waker: None,
-            disconnect: None,
-            passed_bytes: 0,
-            writer_state: Arc::clone(&writer_state),
-            in_flight: None,
-            unconfirmed: Unconfirmed::default(),
-            served: true,
-        };
-        self.subscriptions.insert(id, continued);
-        Some((id, writer_state))
+        Some(self.add(one.cursor, one.is_filtered, own))
     }
 
     /// Records a consumer's confirmed item count, and returns whether it has every item.
@@ -133,9 +102,8 @@ impl Fanout {
         };
         let was_full = one.unconfirmed.bytes >= self.capacity.unconfirmed_bytes();
         one.unconfirmed.confirm(items);
-        if was_full && let Some(waker) = one.waker.take() {
-            self.parked -= 1;
-            wake.push(waker);
+        if was_full {
+            one.unpark(&mut self.parked, wake);
         }
         one.outstanding(head) == 0
     }

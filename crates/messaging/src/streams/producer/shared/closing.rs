@@ -1,25 +1,21 @@
 //! Closes a producer, and waits until its consumers have the remaining items.
 
 use {
-    super::Shared,
+    super::{Shared, State},
     crate::streams::producer::tally::{Delivered, Undelivered},
-    core::task::Waker,
 };
 
 impl Shared {
     /// Closes the producer. Each consumer's sending task delivers its remaining items and exits.
-    pub(in crate::streams::producer) fn close(&self) {
-        let mut wake = Vec::new();
-        {
-            let mut state = self.state.lock();
-            state.fanout.close(&mut wake);
-            self.begin_waiting(&mut state);
+    pub(in crate::streams) fn close(&self) {
+        self.with_state(|state, wake| {
+            state.fanout.close(wake);
+            self.begin_waiting(state);
             if state.fanout.head() == 0 {
                 state.fanout.release_first();
             }
             wake.append(&mut state.senders);
-        }
-        wake.into_iter().for_each(Waker::wake);
+        });
         self.update_online();
         self.closing.notify_waiters();
     }
@@ -56,24 +52,13 @@ impl Shared {
     }
 
     pub(in crate::streams::producer) async fn closed(&self) {
-        loop {
-            let closed = self.closing.notified();
-            if self.is_closed() {
-                return;
-            }
-            closed.await;
-        }
+        self.until(&self.closing, |state| state.fanout.is_closed())
+            .await;
     }
 
     /// Resolves when the producer has closed and has nothing left to deliver.
     pub(in crate::streams::producer) async fn drained(&self) {
         self.closed().await;
-        loop {
-            let ended = self.ended.notified();
-            if self.is_over() {
-                return;
-            }
-            ended.await;
-        }
+        self.until(&self.ended, State::is_over).await;
     }
 }

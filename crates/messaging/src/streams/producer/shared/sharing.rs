@@ -232,11 +232,11 @@ impl State {
 
 impl Shared {
     fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
-        let (mut state, mut wake) = (self.state.lock(), Vec::new());
-        let result = change(&mut state);
-        state.dispatch(&mut wake);
-        drop(state);
-        wake.into_iter().for_each(Waker::wake);
+        let result = self.with_state(|state, wake| {
+            let result = change(state);
+            state.dispatch(wake);
+            result
+        });
         self.ended.notify_waiters();
         self.confirmed.notify_waiters();
         result

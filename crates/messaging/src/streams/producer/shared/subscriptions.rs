@@ -12,7 +12,7 @@ use {
         },
     },
     bytes::Bytes,
-    core::task::{Context, Poll, Waker},
+    core::task::{Context, Poll},
     mosaik_peers::{
         transport::close::{NoCapacity, Reason},
         util::PeerId,
@@ -128,9 +128,8 @@ impl Shared {
     /// Resumes a subscription that is still held, even if its old connection has not yet failed.
     fn resume(self: &Arc<Self>, peer: PeerId, resume: Resume) -> Option<Subscription> {
         let name = resume.subscribed.subscription;
-        let mut wake = Vec::new();
-        let (id, writer_state, missed) = {
-            let mut state = self.state.lock();
+        // This wakes the task that was sending the replaced subscription, if any, so that it exits.
+        let (id, writer_state, missed) = self.with_state(|state, wake| {
             let of_peer = state
                 .infos
                 .iter()
@@ -143,7 +142,7 @@ impl Shared {
             let received = if old == name { resume.received } else { 0 };
             let announced = info.missed.at_least();
             let items = received.saturating_sub(announced);
-            let (id, writer_state) = state.fanout.resume(old, items, &mut wake)?;
+            let (id, writer_state) = state.fanout.resume(old, items, wake)?;
             // `received` includes the items that the consumer was told it had missed. If it is at
             // least `announced`, that notice has arrived, so do not send it again.
             let missed = if received > 0 && received >= announced {
@@ -162,10 +161,8 @@ impl Shared {
                 one.id = id;
                 one.missed = missed;
             }
-            (id, writer_state, missed)
-        };
-        // Wake the task that was sending the replaced subscription, if any, so that it exits.
-        wake.into_iter().for_each(Waker::wake);
+            Some((id, writer_state, missed))
+        })?;
         self.ended.notify_waiters();
         Some(Subscription {
             shared: Arc::clone(self),
@@ -234,13 +231,8 @@ impl Shared {
 
     /// Resolves when the disconnected consumer of subscription `id` has reconnected and resumed it.
     pub(in crate::streams::producer) async fn resumed(&self, id: SubscriptionId) {
-        loop {
-            let ended = self.ended.notified();
-            if !self.state.lock().fanout.contains(id) {
-                return;
-            }
-            ended.await;
-        }
+        self.until(&self.ended, |state| !state.fanout.contains(id))
+            .await;
     }
 
     /// Removes a subscription. If the consumer may reconnect, remembers how many items it missed.
@@ -248,9 +240,7 @@ impl Shared {
         if self.state.lock().pools.contains(id) {
             return self.remove_worker(id, ended);
         }
-        let mut wake = Vec::new();
-        let given_up = {
-            let mut state = self.state.lock();
+        let given_up = self.with_state(|state, wake| {
             let outstanding = state.fanout.outstanding(id);
             let offered = state.fanout.unsubscribe(id);
             let at = state.filtered.iter().position(|one| one.id == id);
@@ -275,10 +265,9 @@ impl Shared {
                     }
                 }
             }
-            state.release(&mut wake);
+            state.release(wake);
             given_up.map(|peer| (peer, outstanding))
-        };
-        wake.into_iter().for_each(Waker::wake);
+        });
         self.ended.notify_waiters();
         self.confirmed.notify_waiters();
         if let Some((consumer, items)) = given_up {
@@ -291,12 +280,11 @@ impl Shared {
     }
 
     pub(in crate::streams::producer) fn confirm(&self, id: SubscriptionId, items: u64) {
-        let mut wake = Vec::new();
-        let mut state = self.state.lock();
-        let all = state.fanout.confirm(id, items, &mut wake);
-        state.on_taken(id, &mut wake);
-        drop(state);
-        wake.into_iter().for_each(Waker::wake);
+        let all = self.with_state(|state, wake| {
+            let all = state.fanout.confirm(id, items, wake);
+            state.on_taken(id, wake);
+            all
+        });
         if all {
             self.confirmed.notify_waiters();
         }
@@ -371,18 +359,13 @@ impl Shared {
 
     /// Records that a batch was written, and wakes blocked senders.
     pub(in crate::streams::producer) fn taken(&self, id: SubscriptionId, batch: &Batch) {
-        let mut wake = Vec::new();
-        {
-            let mut state = self.state.lock();
+        self.with_state(|state, wake| {
             state.fanout.taken(id, batch);
-            state.release(&mut wake);
-        }
-        wake.into_iter().for_each(Waker::wake);
+            state.release(wake);
+        });
     }
 
     pub(in crate::streams::producer) fn disconnect(&self, id: SubscriptionId, reason: Reason) {
-        let mut wake = Vec::new();
-        self.state.lock().fanout.disconnect(id, reason, &mut wake);
-        wake.into_iter().for_each(Waker::wake);
+        self.with_state(|state, wake| state.fanout.disconnect(id, reason, wake));
     }
 }
