@@ -59,8 +59,8 @@ pub(super) struct Inner {
 
 impl_debug! { Functions { .. } }
 
+#[doc(hidden)]
 impl Functions {
-    #[doc(hidden)]
     pub fn start(links: &Links, discovery: &Discovery, config: Config) -> Self {
         let functions = Self(
             Arc::new(Inner {
@@ -92,7 +92,6 @@ impl Functions {
         functions
     }
 
-    #[doc(hidden)]
     pub fn owner(&self) -> Owner<'_> {
         Owner {
             guest: self.guest().map(|guest| &*guest.entry),
@@ -102,31 +101,26 @@ impl Functions {
 
     /// Returns a handle whose callers act for `guest`.
     #[must_use]
-    #[doc(hidden)]
     pub fn acting_for(&self, guest: Guest) -> Self {
         Self(Arc::clone(&self.0), Some(Arc::new(guest)))
     }
 
-    #[doc(hidden)]
     pub fn guest(&self) -> Option<&Guest> {
         self.1.as_deref()
     }
 
     /// Returns the id under which handlers know this handle's callers.
-    #[doc(hidden)]
     pub fn caller_id(&self) -> PeerId {
         self.guest()
             .map_or_else(|| self.0.links.local_id(), |guest| *guest.entry.id())
     }
 
     /// Resolves when the network begins to close, and waits for running calls.
-    #[doc(hidden)]
     pub async fn closing(&self) {
         self.0.shutdown.begun.cancelled().await;
     }
 
     /// Resolves when the network has closed.
-    #[doc(hidden)]
     pub fn closed(&self) -> impl Future<Output = ()> + Send + 'static + use<> {
         let tasks = self.0.links.tasks().clone();
         async move { tasks.cancelled().await }
@@ -150,7 +144,6 @@ impl Functions {
     }
 
     /// Adds the handlers to a report. Callers report through the node's probes.
-    #[doc(hidden)]
     pub fn report(&self, report: &mut Report) {
         let handlers = self.0.handlers.read();
         report
@@ -201,7 +194,6 @@ impl Functions {
     }
 
     /// Stops accepting calls, lets the running ones finish, and cancels those that take too long.
-    #[doc(hidden)]
     pub async fn close(&self) {
         let shutdown = &self.0.shutdown;
         let withdrawn = {
@@ -224,7 +216,6 @@ impl Functions {
     }
 
     /// Waits for callers to receive their answers after [`Functions::close`], with a timeout.
-    #[doc(hidden)]
     pub async fn delivered(&self) {
         let shutdown = &self.0.shutdown;
         let delivered = async {
@@ -240,7 +231,6 @@ impl Functions {
     }
 
     /// Returns the number of calls that are running, or whose answer is still being sent.
-    #[doc(hidden)]
     pub fn unanswered(&self) -> usize {
         self.0.shutdown.unanswered()
     }

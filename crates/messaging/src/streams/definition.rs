@@ -11,7 +11,6 @@ use {
 };
 
 /// Declares a type that holds the id of a stream of `T`.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! definition {
     ($(#[$doc:meta])* $name:ident) => {

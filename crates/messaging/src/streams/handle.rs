@@ -45,8 +45,8 @@ pub(super) struct Inner {
 
 impl_debug! { Streams { .. } }
 
+#[doc(hidden)]
 impl Streams {
-    #[doc(hidden)]
     pub fn start(links: &Links, discovery: &Discovery, config: Config) -> Self {
         let substreams = links.limits().substreams_per_peer as usize;
         let reserved = (substreams / 64).max(4).min(substreams / 2);
@@ -91,7 +91,6 @@ impl Streams {
 
     /// Returns the number of consumers with undelivered items, and the total of those items.
     /// Includes dropped producers that are still draining.
-    #[doc(hidden)]
     pub fn backlog(&self) -> (usize, u64) {
         let producers = self.0.producers.lock();
         let all = producers.values().flatten();
@@ -106,7 +105,6 @@ impl Streams {
     }
 
     /// Adds the producers to a report. Consumers report through the node's probes.
-    #[doc(hidden)]
     pub fn report(&self, report: &mut Report) {
         for producer in self.producers() {
             producer.report(&self.0.discovery, report);
@@ -115,7 +113,6 @@ impl Streams {
 
     /// Resolves once all producers have stopped waiting for known consumers to subscribe. The node
     /// must stay discoverable until then.
-    #[doc(hidden)]
     pub async fn opened(&self) {
         for producer in self.producers() {
             producer.shared.opened().await;
@@ -125,7 +122,6 @@ impl Streams {
     /// Ends all consumers, closes all producers and waits for their items to be delivered,
     /// including those of dropped producers. Gives up on a subscriber only after 5 s without
     /// progress.
-    #[doc(hidden)]
     pub async fn close(&self) {
         // Cancel first, so that any producer created from now on starts out closed.
         self.0.closing.cancel();

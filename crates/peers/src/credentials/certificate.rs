@@ -79,7 +79,6 @@ fn builder(key: &SecretKey, expires: DateTime<Utc>) -> JwtTicketBuilder {
 }
 
 /// Returns whether a JWT is a ticket of credentials, judging by the key id in its header.
-#[doc(hidden)]
 pub fn is_credential(token: &[u8]) -> bool {
     /// `{"alg":"EdDSA","kid":"mosaik credentials","typ":"JWT"}`, and the same with `kid` last: a feature of `serde_json` decides the order.
     const HEADERS: [&[u8]; 2] = [

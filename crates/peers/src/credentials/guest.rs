@@ -46,7 +46,6 @@ impl Proof {
 }
 
 /// Returns the guest that a call from `gateway` is for, unless the proof is invalid.
-#[doc(hidden)]
 pub fn verify(proof: &[u8], network: &NetworkId, gateway: &PeerId) -> Option<PeerInfo> {
     let proof = Some(proof).filter(|bytes| bytes.len() <= MAX_PROOF_BYTES)?;
     let proof: Proof = postcard::from_bytes(proof).ok()?;

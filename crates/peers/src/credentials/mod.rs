@@ -11,9 +11,7 @@ mod gate;
 pub mod guest;
 #[doc(hidden)]
 mod permits;
-#[doc(hidden)]
 mod refusals;
-#[doc(hidden)]
 mod restores;
 #[cfg(test)]
 mod tests;

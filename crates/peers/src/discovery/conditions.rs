@@ -36,7 +36,6 @@ impl Filter {
 }
 
 /// Resolves when the watched flag equals `wanted`. A closed channel counts as `false`.
-#[doc(hidden)]
 pub fn becomes(
     online: &watch::Receiver<bool>,
     wanted: bool,
@@ -52,7 +51,6 @@ pub fn becomes(
 /// Declares a condition type over the values of a watched map.
 ///
 /// `peer` maps a value to its peer. The optional `counts` filters the values.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! conditions {
     (

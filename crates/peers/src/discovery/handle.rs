@@ -81,11 +81,254 @@ struct Inner {
 }
 
 impl Discovery {
+    pub(super) fn has_default_reach(&self) -> bool {
+        self.0.reach.is_default()
+    }
+
+    pub(super) fn vouched(&self) -> &super::incompatible::Vouched {
+        &self.0.state.attempts.vouched
+    }
+
+    /// Returns the status of each [`Seed`] that has a DNS name or lacks an id. The other seeds appear only
+    /// in [`attempts`](Self::attempts).
+    pub fn seeds(&self) -> Vec<SeedStatus> {
+        self.0
+            .seeds
+            .iter()
+            .map(|status| status.borrow().clone())
+            .collect()
+    }
+
+    fn own_denial(&self) -> Option<crate::tickets::Denial> {
+        self.own_admission()?.err()
+    }
+
+    /// Introduces this node to the given peers, in the background. It tries a few times to contact
+    /// each peer, merges the peer's catalog into its own, and asks the peer to become a gossip
+    /// neighbour.
+    ///
+    /// # Cancel safety
+    /// The future completes when it is first polled.
+    #[expect(clippy::unused_async, reason = "the public API is async")]
+    pub async fn dial<V>(&self, peers: impl IntoIterOrSingle<EndpointAddr, V>) {
+        for address in peers.iterator() {
+            self.0.introducer.try_to_reach(address);
+        }
+    }
+
+    /// The local peer's own entry, including all changes made so far.
+    pub fn me(&self) -> SignedPeerEntry {
+        SignedPeerEntry::clone(&self.0.state.me())
+    }
+
+    /// Returns a snapshot of the known peers.
+    ///
+    /// Like [`Discovery::me`], its local entry includes all changes made so far: a tag, ticket,
+    /// handler or producer is listed when the call that adds it returns. A group is listed once it
+    /// has started, which happens in the background.
+    pub fn catalog(&self) -> Catalog {
+        let mut catalog = self.0.state.snapshot();
+        // Changes are signed on demand and published in batches, so the snapshot may lack some.
+        catalog.set_local(self.0.state.me());
+        catalog
+    }
+
+    /// Watches the known peers. The receiver's value is the current catalog, except that changes to
+    /// the local entry appear when they are published, some milliseconds after they were made.
+    pub fn catalog_watch(&self) -> watch::Receiver<Catalog> {
+        self.0.state.watch()
+    }
+
+    /// Receives changes to the catalog from now on. A receiver that is more than
+    /// [`Config::events_backlog`] events behind is told how many it missed.
+    pub fn events(&self) -> broadcast::Receiver<Event> {
+        self.0.state.events()
+    }
+
+    /// Receives what peers announce about themselves from now on.
+    pub fn announcements(&self) -> broadcast::Receiver<AnnounceEvent> {
+        self.0.state.announces()
+    }
+
+    /// Reports another process that uses this node's key at the same time, once it is noticed. The
+    /// cause is a copied identity, or the same secret given to two nodes. Both nodes are told, and
+    /// each logs it once. The value returns to `None` within 90 s after the other process has ended.
+    ///
+    /// Two nodes with the same key receive messages that are meant for the other. The one that
+    /// started later does not publish its entry while the other is running, to disturb it as little
+    /// as possible. If it has a data directory, it takes no part in the network until the other has
+    /// ended: its catalog does not change, its streams reach nobody, and its groups stop with
+    /// `Halted::SharedKey`.
+    pub fn shared_key(&self) -> watch::Receiver<Option<SharedKey>> {
+        self.0.state.shared_key()
+    }
+
+    /// Returns the latest attempts to reach up to 256 peers, oldest first.
+    ///
+    /// Use it to diagnose why nodes do not connect; see [`Obstacle`](super::Obstacle).
+    pub fn attempts(&self) -> Vec<Attempt> {
+        self.0.state.attempts.all()
+    }
+
+    /// Returns the networks and nodes that the current user runs on this machine. Useful for
+    /// detecting mismatched network names. Blocks while it reads a few files.
+    pub fn networks_on_this_machine() -> BTreeMap<NetworkId, BTreeSet<PeerId>> {
+        rendezvous::networks()
+    }
+
+    /// Watches the status of peer discovery through the DHT.
+    pub fn dht(&self) -> watch::Receiver<DhtStatus> {
+        self.0.dht.subscribe()
+    }
+
+    /// Merges a peer's catalog into the local one. Resolves when the local catalog contains
+    /// everything that the peer knew and this node did not.
+    ///
+    /// # Cancel safety
+    /// The exchange goes on if the future is dropped.
+    pub fn sync_with<A: Into<EndpointAddr>>(
+        &self,
+        peer_addr: A,
+    ) -> impl Future<Output = Result<(), Error>> + Send + Sync + 'static + use<A> {
+        let introducer = self.0.introducer.clone();
+        let address = peer_addr.into();
+        let (done, outcome) = tokio::sync::oneshot::channel();
+        self.0.introducer.tasks.spawn(async move {
+            // The caller may have stopped waiting.
+            let _ = done.send(introducer.meet(address, Candidate::Chosen).await);
+        });
+        async move { outcome.await.unwrap_or(Err(Error::Cancelled)) }
+    }
+
+    /// Adds a signed peer entry that the application obtained outside of discovery. Returns whether
+    /// it changed the catalog.
+    ///
+    /// The entry is ignored if it belongs to another network, is older than
+    /// `purge_after`, is dated in the future, or is not newer than the known entry. If discovery
+    /// requires a ticket, the entry is added asynchronously, after validation.
+    ///
+    /// If the program has changed [`me`](Self::me) and signed it again, the node adopts that entry's tags and
+    /// tickets, and adds its streams, functions and groups. An entry from another process with this node's key is ignored.
+    pub fn feed(&self, entry: SignedPeerEntry) -> bool {
+        if *entry.id() != self.links().local_id() {
+            return self.0.state.feed(entry);
+        }
+        let (mut is_adopted, mut has_new_ticket) = (false, false);
+        self.update_local(|own| {
+            is_adopted = entry.network_id() == own.network_id()
+                && entry.life() == own.life()
+                && entry.update_version() > own.update_version();
+            has_new_ticket = entry
+                .tickets()
+                .keys()
+                .any(|id| !own.tickets().contains_key(id));
+            if is_adopted {
+                own.adopting(&entry)
+            } else {
+                own
+            }
+        });
+        if is_adopted && has_new_ticket {
+            self.0.ticket_version.advance();
+        }
+        is_adopted
+    }
+
+    /// Adds an entry without a signature, which only this node sees. A signed entry of the same
+    /// peer replaces it. Returns whether it changed the catalog.
+    pub fn insert(&self, entry: impl Into<PeerEntry>) -> bool {
+        self.0.state.insert(entry.into())
+    }
+
+    /// Removes a peer from the local catalog, and returns whether it was there. If the peer is
+    /// still running, it reappears with its next announcement.
+    pub fn remove(&self, peer_id: PeerId) -> bool {
+        self.0.state.remove(&peer_id)
+    }
+
+    /// Removes all unsigned entries that the program inserted. Returns whether there were any.
+    pub fn clear_unsigned(&self) -> bool {
+        self.0.state.clear_unsigned()
+    }
+
+    /// Adds tags to the local peer.
+    pub fn add_tags<V>(&self, tags: impl IntoIterOrSingle<Tag, V>) {
+        // The program's iterator may read the catalog, so it must not run during the update.
+        let tags: Vec<Tag> = tags.iterator().collect();
+        self.update_local(|entry| entry.add_tags(tags));
+    }
+
+    /// Removes tags from the local peer.
+    pub fn remove_tags<V>(&self, tags: impl IntoIterOrSingle<Tag, V>) {
+        let tags: Vec<Tag> = tags.iterator().collect();
+        self.update_local(|entry| entry.remove_tags(tags));
+    }
+
+    /// Adds a ticket to the local peer. To have it from the start, use
+    /// `NetworkBuilder::with_ticket`.
+    pub fn add_ticket(&self, ticket: Ticket) {
+        self.present(ticket, |entry| entry);
+    }
+
+    /// Applies `prepare` to the local entry and adds `ticket`, in one update.
+    fn present(&self, ticket: Ticket, prepare: impl FnOnce(PeerEntry) -> PeerEntry) {
+        let mut is_new = false;
+        self.update_local(|entry| {
+            is_new = !entry.tickets_of(ticket.class).any(|known| *known == ticket);
+            prepare(entry).add_ticket(ticket)
+        });
+        if is_new {
+            self.0.ticket_version.advance();
+        }
+    }
+
+    /// Removes a ticket from the local peer.
+    pub fn remove_ticket(&self, id: UniqueId) {
+        self.update_local(|entry| entry.remove_ticket(id));
+    }
+
+    /// Removes all tickets of a class from the local peer.
+    pub fn remove_tickets_of(&self, class: TicketClass) {
+        self.update_local(|entry| entry.remove_tickets_of(class));
+    }
+
+    /// Adds `ticket` to the local peer and removes its other tickets of that class, in one update.
+    pub fn replace_ticket(&self, ticket: Ticket) {
+        let class = ticket.class;
+        self.present(ticket, |entry| entry.remove_tickets_of(class));
+    }
+
+    pub(super) fn held(&self) -> &HeldCounts {
+        &self.0.held
+    }
+
+    /// Publishes the name of a stream whose id was derived from text (`StreamId::from(name)`, or
+    /// the path of its type), so that tools can show the name to people. See
+    /// [`PeerEntry::stream_name`].
+    ///
+    /// An entry carries up to 16 names of up to 64 bytes. If there are more, names of streams that
+    /// this node neither produces nor consumes are dropped first.
+    pub fn name_stream(&self, name: &str) {
+        self.update_local(|entry| entry.naming_stream(name));
+    }
+
+    /// The smoothed round-trip time to a peer, once it has been measured.
+    pub fn rtt(&self, peer: &PeerId) -> Option<Duration> {
+        self.0.state.rtt(peer)
+    }
+
+    pub(crate) fn measure_interval(&self) -> Duration {
+        self.0.config.rtt_probe_interval
+    }
+}
+
+// The methods for the other crates of the library.
+#[doc(hidden)]
+impl Discovery {
     /// Publishes the local entry, serves the discovery protocols and starts looking for peers in
     /// the background. If the node restarts from stored state (`resumes`), it first checks that no
     /// earlier process is still running with the same key, and only then publishes its entry.
     #[expect(clippy::unused_async, reason = "must run inside the runtime")]
-    #[doc(hidden)]
     pub async fn start(
         links: &Links,
         (mut config, seeds): (Config, &[Seed]),
@@ -206,7 +449,6 @@ impl Discovery {
 
     /// Restricts all other protocols to peers that satisfy `validators`. Call this before they
     /// start, with validators that were also passed to [`Discovery::start`].
-    #[doc(hidden)]
     pub fn restrict_links(&self, validators: &[Arc<dyn TicketValidator>]) {
         if validators.is_empty() {
             return;
@@ -219,35 +461,26 @@ impl Discovery {
     }
 
     /// Returns the peers that can have open sub-streams on [restricted](Self::restrict_links) links.
-    #[doc(hidden)]
     pub fn admitted_peers(&self) -> Vec<PeerInfo> {
         let holders = self.0.holders.get().and_then(Weak::upgrade);
         holders.map_or_default(|holders| holders.entries())
     }
 
     /// Returns whether peers could be on other machines, directly or through a relay.
-    #[doc(hidden)]
     pub fn reaches_other_machines(&self) -> bool {
         self.0.reaches_other_machines || self.me().address().relay_urls().next().is_some()
     }
 
-    #[doc(hidden)]
     pub fn audience(&self) -> Audience {
         self.0.reach.audience
     }
 
-    pub(super) fn has_default_reach(&self) -> bool {
-        self.0.reach.is_default()
-    }
-
     /// Says where this node looks for peers and whom it admits, for messages about peers that were not found.
-    #[doc(hidden)]
     pub fn reach(&self) -> String {
         self.0.reach.to_string()
     }
 
     /// Names the seeds that do not answer, unless a majority does.
-    #[doc(hidden)]
     pub fn silent_seeds(&self) -> Option<String> {
         let (fixed, named) = (&self.0.config.bootstrap_peers, &self.0.seeds);
         if fixed.is_empty() && named.is_empty() {
@@ -256,65 +489,40 @@ impl Discovery {
         seeds::silent(fixed, &self.seeds(), &self.0.state.snapshot())
     }
 
-    pub(super) fn vouched(&self) -> &super::incompatible::Vouched {
-        &self.0.state.attempts.vouched
-    }
-
-    /// Returns the status of each [`Seed`] that has a DNS name or lacks an id. The other seeds appear only
-    /// in [`attempts`](Self::attempts).
-    pub fn seeds(&self) -> Vec<SeedStatus> {
-        self.0
-            .seeds
-            .iter()
-            .map(|status| status.borrow().clone())
-            .collect()
-    }
-
     /// Returns whether this node fails its own network-wide ticket requirement. That can be
     /// intended, if its peers require no ticket.
-    #[doc(hidden)]
     pub fn lacks_ticket(&self) -> bool {
         self.own_denial().is_some()
     }
 
     /// Returns whether this node's ticket for the whole network has expired or was revoked.
-    #[doc(hidden)]
     pub fn has_lapsed_ticket(&self) -> bool {
         self.own_denial()
             .is_some_and(|denial| matches!(denial.label(), "expired" | "revoked"))
     }
 
-    fn own_denial(&self) -> Option<crate::tickets::Denial> {
-        self.own_admission()?.err()
-    }
-
     /// Returns the verdict of this node's network-wide ticket requirement on the node itself.
-    #[doc(hidden)]
     pub fn own_admission(&self) -> Option<crate::tickets::Verdict> {
         self.0.own_ticket.get()?.verdict()
     }
 
-    #[doc(hidden)]
     pub fn set_access(&self, access: &Arc<Access>) {
         access.record_refusals_in(self.links().probes(), self.links().network_id());
         self.0.access.get_or_init(|| Arc::clone(access));
     }
 
     /// Returns the node's credentials, if it has any.
-    #[doc(hidden)]
     pub fn access(&self) -> Option<&Arc<Access>> {
         self.0.access.get()
     }
 
     /// Makes streams, functions and channels validate peers with the credentials of this derived
     /// network's parent.
-    #[doc(hidden)]
     pub fn inherit(&self, access: &Arc<Access>) {
         self.0.inherited.get_or_init(|| Arc::clone(access));
     }
 
     /// Returns this node as the owner of a stream's, function's or channel's gate.
-    #[doc(hidden)]
     pub fn owner(&self) -> Owner<'_> {
         Owner {
             node: self.links().local_id(),
@@ -324,7 +532,6 @@ impl Discovery {
     }
 
     /// Like [`entry`](Self::entry), but `peer` may be this node.
-    #[doc(hidden)]
     pub fn any_entry(&self, peer: &PeerId) -> Option<PeerInfo> {
         if *peer == self.links().local_id() {
             Some(self.my_info())
@@ -335,7 +542,6 @@ impl Discovery {
 
     /// Freezes the local entry and sends the leave message, waiting for at most
     /// [`Config::graceful_departure_window`].
-    #[doc(hidden)]
     pub async fn leave(&self) {
         let Introducer {
             state, transport, ..
@@ -361,7 +567,6 @@ impl Discovery {
     }
 
     /// Releases the transport, whether or not the leave message was delivered.
-    #[doc(hidden)]
     pub async fn close(&self) {
         let Introducer {
             transport, gossip, ..
@@ -370,246 +575,39 @@ impl Discovery {
         transport.close();
     }
 
-    /// Introduces this node to the given peers, in the background. It tries a few times to contact
-    /// each peer, merges the peer's catalog into its own, and asks the peer to become a gossip
-    /// neighbour.
-    ///
-    /// # Cancel safety
-    /// The future completes when it is first polled.
-    #[expect(clippy::unused_async, reason = "the public API is async")]
-    pub async fn dial<V>(&self, peers: impl IntoIterOrSingle<EndpointAddr, V>) {
-        for address in peers.iterator() {
-            self.0.introducer.try_to_reach(address);
-        }
-    }
-
-    /// The local peer's own entry, including all changes made so far.
-    pub fn me(&self) -> SignedPeerEntry {
-        SignedPeerEntry::clone(&self.0.state.me())
-    }
-
-    #[doc(hidden)]
     pub fn my_info(&self) -> PeerInfo {
         PeerInfo::signed(self.0.state.me(), None)
     }
 
-    /// Returns a snapshot of the known peers.
-    ///
-    /// Like [`Discovery::me`], its local entry includes all changes made so far: a tag, ticket,
-    /// handler or producer is listed when the call that adds it returns. A group is listed once it
-    /// has started, which happens in the background.
-    pub fn catalog(&self) -> Catalog {
-        let mut catalog = self.0.state.snapshot();
-        // Changes are signed on demand and published in batches, so the snapshot may lack some.
-        catalog.set_local(self.0.state.me());
-        catalog
-    }
-
-    /// Watches the known peers. The receiver's value is the current catalog, except that changes to
-    /// the local entry appear when they are published, some milliseconds after they were made.
-    pub fn catalog_watch(&self) -> watch::Receiver<Catalog> {
-        self.0.state.watch()
-    }
-
-    /// Receives changes to the catalog from now on. A receiver that is more than
-    /// [`Config::events_backlog`] events behind is told how many it missed.
-    pub fn events(&self) -> broadcast::Receiver<Event> {
-        self.0.state.events()
-    }
-
-    /// Receives what peers announce about themselves from now on.
-    pub fn announcements(&self) -> broadcast::Receiver<AnnounceEvent> {
-        self.0.state.announces()
-    }
-
-    /// Reports another process that uses this node's key at the same time, once it is noticed. The
-    /// cause is a copied identity, or the same secret given to two nodes. Both nodes are told, and
-    /// each logs it once. The value returns to `None` within 90 s after the other process has ended.
-    ///
-    /// Two nodes with the same key receive messages that are meant for the other. The one that
-    /// started later does not publish its entry while the other is running, to disturb it as little
-    /// as possible. If it has a data directory, it takes no part in the network until the other has
-    /// ended: its catalog does not change, its streams reach nobody, and its groups stop with
-    /// `Halted::SharedKey`.
-    pub fn shared_key(&self) -> watch::Receiver<Option<SharedKey>> {
-        self.0.state.shared_key()
-    }
-
     /// Watches whether this node started before any other process with its key.
-    #[doc(hidden)]
     pub fn start_order(&self) -> watch::Receiver<StartOrder> {
         self.0.state.start_order()
     }
 
-    /// Returns the latest attempts to reach up to 256 peers, oldest first.
-    ///
-    /// Use it to diagnose why nodes do not connect; see [`Obstacle`](super::Obstacle).
-    pub fn attempts(&self) -> Vec<Attempt> {
-        self.0.state.attempts.all()
-    }
-
-    /// Returns the networks and nodes that the current user runs on this machine. Useful for
-    /// detecting mismatched network names. Blocks while it reads a few files.
-    pub fn networks_on_this_machine() -> BTreeMap<NetworkId, BTreeSet<PeerId>> {
-        rendezvous::networks()
-    }
-
     /// Returns whether this node finds peers on this machine through the runtime directory.
-    #[doc(hidden)]
     pub fn uses_runtime_directory(&self) -> bool {
         self.0.rendezvous.is_some()
     }
 
     /// Returns the process id of a peer that shares this node's runtime directory.
-    #[doc(hidden)]
     pub async fn pid_of(&self, peer: PeerId) -> Option<i32> {
         self.0.rendezvous.as_ref()?.pid_of(peer).await
     }
 
-    /// Watches the status of peer discovery through the DHT.
-    pub fn dht(&self) -> watch::Receiver<DhtStatus> {
-        self.0.dht.subscribe()
-    }
-
-    /// Merges a peer's catalog into the local one. Resolves when the local catalog contains
-    /// everything that the peer knew and this node did not.
-    ///
-    /// # Cancel safety
-    /// The exchange goes on if the future is dropped.
-    pub fn sync_with<A: Into<EndpointAddr>>(
-        &self,
-        peer_addr: A,
-    ) -> impl Future<Output = Result<(), Error>> + Send + Sync + 'static + use<A> {
-        let introducer = self.0.introducer.clone();
-        let address = peer_addr.into();
-        let (done, outcome) = tokio::sync::oneshot::channel();
-        self.0.introducer.tasks.spawn(async move {
-            // The caller may have stopped waiting.
-            let _ = done.send(introducer.meet(address, Candidate::Chosen).await);
-        });
-        async move { outcome.await.unwrap_or(Err(Error::Cancelled)) }
-    }
-
-    /// Adds a signed peer entry that the application obtained outside of discovery. Returns whether
-    /// it changed the catalog.
-    ///
-    /// The entry is ignored if it belongs to another network, is older than
-    /// `purge_after`, is dated in the future, or is not newer than the known entry. If discovery
-    /// requires a ticket, the entry is added asynchronously, after validation.
-    ///
-    /// If the program has changed [`me`](Self::me) and signed it again, the node adopts that entry's tags and
-    /// tickets, and adds its streams, functions and groups. An entry from another process with this node's key is ignored.
-    pub fn feed(&self, entry: SignedPeerEntry) -> bool {
-        if *entry.id() != self.links().local_id() {
-            return self.0.state.feed(entry);
-        }
-        let (mut is_adopted, mut has_new_ticket) = (false, false);
-        self.update_local(|own| {
-            is_adopted = entry.network_id() == own.network_id()
-                && entry.life() == own.life()
-                && entry.update_version() > own.update_version();
-            has_new_ticket = entry
-                .tickets()
-                .keys()
-                .any(|id| !own.tickets().contains_key(id));
-            if is_adopted {
-                own.adopting(&entry)
-            } else {
-                own
-            }
-        });
-        if is_adopted && has_new_ticket {
-            self.0.ticket_version.advance();
-        }
-        is_adopted
-    }
-
-    /// Adds an entry without a signature, which only this node sees. A signed entry of the same
-    /// peer replaces it. Returns whether it changed the catalog.
-    pub fn insert(&self, entry: impl Into<PeerEntry>) -> bool {
-        self.0.state.insert(entry.into())
-    }
-
-    /// Removes a peer from the local catalog, and returns whether it was there. If the peer is
-    /// still running, it reappears with its next announcement.
-    pub fn remove(&self, peer_id: PeerId) -> bool {
-        self.0.state.remove(&peer_id)
-    }
-
-    /// Removes all unsigned entries that the program inserted. Returns whether there were any.
-    pub fn clear_unsigned(&self) -> bool {
-        self.0.state.clear_unsigned()
-    }
-
-    /// Adds tags to the local peer.
-    pub fn add_tags<V>(&self, tags: impl IntoIterOrSingle<Tag, V>) {
-        // The program's iterator may read the catalog, so it must not run during the update.
-        let tags: Vec<Tag> = tags.iterator().collect();
-        self.update_local(|entry| entry.add_tags(tags));
-    }
-
-    /// Removes tags from the local peer.
-    pub fn remove_tags<V>(&self, tags: impl IntoIterOrSingle<Tag, V>) {
-        let tags: Vec<Tag> = tags.iterator().collect();
-        self.update_local(|entry| entry.remove_tags(tags));
-    }
-
-    /// Adds a ticket to the local peer. To have it from the start, use
-    /// `NetworkBuilder::with_ticket`.
-    pub fn add_ticket(&self, ticket: Ticket) {
-        self.present(ticket, |entry| entry);
-    }
-
-    /// Applies `prepare` to the local entry and adds `ticket`, in one update.
-    fn present(&self, ticket: Ticket, prepare: impl FnOnce(PeerEntry) -> PeerEntry) {
-        let mut is_new = false;
-        self.update_local(|entry| {
-            is_new = !entry.tickets_of(ticket.class).any(|known| *known == ticket);
-            prepare(entry).add_ticket(ticket)
-        });
-        if is_new {
-            self.0.ticket_version.advance();
-        }
-    }
-
-    #[doc(hidden)]
     pub fn ticket_version(&self) -> TicketVersion {
         self.0.ticket_version.latest()
     }
 
-    /// Removes a ticket from the local peer.
-    pub fn remove_ticket(&self, id: UniqueId) {
-        self.update_local(|entry| entry.remove_ticket(id));
-    }
-
-    /// Removes all tickets of a class from the local peer.
-    pub fn remove_tickets_of(&self, class: TicketClass) {
-        self.update_local(|entry| entry.remove_tickets_of(class));
-    }
-
-    /// Adds `ticket` to the local peer and removes its other tickets of that class, in one update.
-    pub fn replace_ticket(&self, ticket: Ticket) {
-        let class = ticket.class;
-        self.present(ticket, |entry| entry.remove_tickets_of(class));
-    }
-
     /// Changes the local entry. It is signed and published within milliseconds, together with
     /// other changes made meanwhile.
-    #[doc(hidden)]
     pub fn update_local(&self, change: impl FnOnce(PeerEntry) -> PeerEntry) {
         self.0.state.update_local(change);
     }
 
-    pub(super) fn held(&self) -> &HeldCounts {
-        &self.0.held
-    }
-
-    #[doc(hidden)]
     pub fn add_stream(&self, stream: StreamId) {
         self.update_local(|entry| entry.add_streams(stream));
     }
 
-    #[doc(hidden)]
     pub fn remove_stream(&self, stream: StreamId) {
         self.update_local(|entry| entry.remove_streams(stream));
     }
@@ -619,20 +617,17 @@ impl Discovery {
     ///
     /// An increase of the consumer count is published within milliseconds. A decrease is
     /// published after a delay, so that several updates are batched.
-    #[doc(hidden)]
     pub fn want_stream(&self, stream: StreamId) {
         self.0.state.consumer_opened(stream);
     }
 
     /// Reverts one call of [`Discovery::want_stream`].
-    #[doc(hidden)]
     pub fn unwant_stream(&self, stream: StreamId) {
         self.0.state.consumer_closed(&stream);
     }
 
     /// Makes discovery look for handlers of `function` until the guard is dropped. This matters in
     /// large networks, where a node knows only some of the peers.
-    #[doc(hidden)]
     pub fn seek(&self, function: UniqueId) -> SeekGuard {
         self.0.state.seek(function);
         SeekGuard {
@@ -645,7 +640,6 @@ impl Discovery {
     /// longer than until 3 s after startup. [`Catalog::wanting`] then lists the consumers that a
     /// new producer should expect.
     #[mosaik_macros::precompiled]
-    #[doc(hidden)]
     pub async fn settled(&self) {
         let Introducer {
             settling, state, ..
@@ -660,40 +654,25 @@ impl Discovery {
         }
     }
 
-    /// Publishes the name of a stream whose id was derived from text (`StreamId::from(name)`, or
-    /// the path of its type), so that tools can show the name to people. See
-    /// [`PeerEntry::stream_name`].
-    ///
-    /// An entry carries up to 16 names of up to 64 bytes. If there are more, names of streams that
-    /// this node neither produces nor consumes are dropped first.
-    pub fn name_stream(&self, name: &str) {
-        self.update_local(|entry| entry.naming_stream(name));
-    }
-
     /// Publishes a group's description, so that peers can diagnose configuration mismatches.
-    #[doc(hidden)]
     pub fn describe_group(&self, membership: Membership) {
         self.update_local(|entry| entry.describing_group(membership));
     }
 
-    #[doc(hidden)]
     pub fn tasks(&self) -> &Tasks {
         &self.0.introducer.tasks
     }
 
-    #[doc(hidden)]
     pub fn links(&self) -> &Links {
         self.0.introducer.transport.links()
     }
 
-    #[doc(hidden)]
     pub fn entry(&self, peer: &PeerId) -> Option<PeerInfo> {
         self.0.state.info(peer)
     }
 
     /// Looks up a peer that just contacted this node, and requests its entry if it is unknown.
     #[mosaik_macros::precompiled]
-    #[doc(hidden)]
     pub async fn resolve(&self, peer: PeerId) -> Option<PeerInfo> {
         if let Some(info) = self.entry(&peer) {
             return Some(info);
@@ -703,7 +682,6 @@ impl Discovery {
 
     /// Requests a peer's current entry, and returns the newest one that is known afterwards.
     #[mosaik_macros::precompiled]
-    #[doc(hidden)]
     pub async fn refresh(&self, peer: PeerId) -> Option<PeerInfo> {
         let asking = self.0.introducer.resolve(peer);
         match tokio::time::timeout(RESOLVE_TIMEOUT, asking).await {
@@ -718,30 +696,18 @@ impl Discovery {
         self.entry(&peer)
     }
 
-    #[doc(hidden)]
     pub fn infos(&self) -> Vec<PeerInfo> {
         self.0.state.infos()
     }
 
-    /// The smoothed round-trip time to a peer, once it has been measured.
-    pub fn rtt(&self, peer: &PeerId) -> Option<Duration> {
-        self.0.state.rtt(peer)
-    }
-
     /// Returns a receiver that is notified when a peer's round-trip time is first measured,
     /// changes by 12.5%, or is forgotten.
-    #[doc(hidden)]
     pub fn rtts_watch(&self) -> watch::Receiver<()> {
         self.0.state.rtts_watch()
     }
 
-    pub(crate) fn measure_interval(&self) -> Duration {
-        self.0.config.rtt_probe_interval
-    }
-
     /// Measures the round-trip time to a peer, connecting first if necessary.
     #[mosaik_macros::precompiled]
-    #[doc(hidden)]
     pub async fn measure(&self, peer: PeerId) {
         let links = self.0.introducer.transport.links();
         let exchange = || {
@@ -771,7 +737,6 @@ impl Discovery {
 
     /// Returns whether a peer's round-trip time is low enough for it to be used. See
     /// [`Config::max_rtt`].
-    #[doc(hidden)]
     pub fn is_eligible(&self, peer: &PeerInfo) -> bool {
         match (self.0.config.max_rtt, peer.rtt()) {
             (Some(max), Some(rtt)) => rtt <= max,

@@ -67,9 +67,9 @@ impl Vouched {
     }
 }
 
+#[doc(hidden)]
 impl Discovery {
     /// Returns a running incompatible node that may hold this network's data or locks.
-    #[doc(hidden)]
     pub fn incompatible_peer(&self) -> Option<IncompatiblePeer> {
         let others = self.incompatible_peers(REFUSAL_LIFETIME).into_iter();
         let counted = others.filter(|(other, is_vouched)| {
@@ -83,7 +83,6 @@ impl Discovery {
     }
 
     /// Notes that this node has found its servers, whose registry knows what exists.
-    #[doc(hidden)]
     pub fn note_cluster(&self) {
         self.vouched().knows_cluster.store(true, Relaxed);
     }
@@ -112,14 +111,12 @@ impl Discovery {
     }
 
     /// Returns whether a running node of another release may hold this network's data.
-    #[doc(hidden)]
     pub fn is_beside_other_release(&self) -> bool {
         let mut others = self.incompatible_peers(REFUSAL_LIFETIME).into_iter();
         others.any(|(other, is_vouched)| is_vouched && other.mismatch.is_release())
     }
 
     /// Returns the first of `peers` that is running, but incompatible.
-    #[doc(hidden)]
     pub fn incompatible_among(
         &self,
         mut peers: impl Iterator<Item = PeerId>,
@@ -131,7 +128,6 @@ impl Discovery {
     }
 
     /// Returns the nodes that were found incompatible `within` this time, and whether the operator vouches for each.
-    #[doc(hidden)]
     pub fn incompatible_peers(&self, within: Duration) -> Vec<(IncompatiblePeer, bool)> {
         let identify = |mut other| {
             let is_vouched = self.vouched().identify(&mut other);

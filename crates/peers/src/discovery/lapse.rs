@@ -12,9 +12,9 @@ const CHECK_PAUSE: Duration = Duration::from_millis(50);
 /// How long a peer that is not in the catalog has to show a renewed ticket.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(1);
 
+#[doc(hidden)]
 impl Discovery {
     /// Like [`any_entry`](Self::any_entry), with a round trip of zero to this node itself.
-    #[doc(hidden)]
     pub fn measured_entry(&self, peer: &PeerId) -> Option<PeerInfo> {
         if *peer == self.links().local_id() {
             return Some(self.my_info().with_rtt(Duration::ZERO));
@@ -26,7 +26,6 @@ impl Discovery {
     /// `policy`, and returns `None` while the verdict is pending.
     ///
     /// A peer can leave the catalog while its calls keep running. Its last known tickets then decide.
-    #[doc(hidden)]
     pub async fn admission_lost(
         &self,
         policy: &Policy,

@@ -24,11 +24,9 @@ mod handle;
 #[doc(hidden)]
 mod held;
 mod holders;
-#[doc(hidden)]
 mod incompatible;
 mod io;
 mod joins;
-#[doc(hidden)]
 mod lapse;
 mod local;
 mod metrics;

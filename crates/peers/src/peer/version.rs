@@ -100,7 +100,6 @@ pub(crate) fn unix_micros() -> u64 {
 
 /// An offset added to the wall clock. Only tests that run in their own process may set it.
 #[cfg(any(test, feature = "testing"))]
-#[doc(hidden)]
 pub static AHEAD_US: std::sync::atomic::AtomicI64 = std::sync::atomic::AtomicI64::new(0);
 
 #[cfg(test)]

@@ -3,12 +3,9 @@
 mod denial;
 mod expiration;
 pub mod group_key;
-#[doc(hidden)]
 mod guard;
 mod jwt;
-#[doc(hidden)]
 mod pending;
-#[doc(hidden)]
 mod policy;
 mod pool;
 #[doc(hidden)]

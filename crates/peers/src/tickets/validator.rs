@@ -92,7 +92,6 @@ pub(super) const MAX_TICKETS: usize = 256;
 const PANICKED: Denial = Denial::fixed("panicked", "the ticket validator panicked");
 
 /// Returns the latest expiry among the peer's unexpired tickets that the validator accepts.
-#[doc(hidden)]
 pub fn judge(validator: &dyn TicketValidator, peer: &PeerEntry) -> Result<Expiration, Denial> {
     if validator.is_builtin() {
         return validator.judge(&[], peer);

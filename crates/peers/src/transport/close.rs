@@ -178,13 +178,11 @@ pub mod functions {
 }
 
 /// Decodes a close code. Unknown codes become [`UnexpectedClose`].
-#[doc(hidden)]
 pub fn known(code: u64) -> Reason {
     find(code).unwrap_or(UnexpectedClose::REASON)
 }
 
 /// Decodes a close code, or returns `None` if it is unknown.
-#[doc(hidden)]
 pub fn find(code: u64) -> Option<Reason> {
     KNOWN
         .iter()

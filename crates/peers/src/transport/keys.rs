@@ -17,7 +17,6 @@ use {
 pub const HOW_TO_SHARE: &str = "To connect other users or machines, run `mosaik key create shop.key`, and give every \
                                 node a copy with `export MOSAIK_NETWORK_KEY_FILE=$PWD/shop.key`.";
 /// The most keys that a node proves at once.
-#[doc(hidden)]
 pub const MAX_KEYS: usize = 8;
 pub(crate) const MAX_OFFER_BYTES: usize = 1 + MAX_KEYS * blake3::OUT_LEN;
 

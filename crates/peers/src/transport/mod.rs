@@ -16,7 +16,6 @@ mod handshake;
 pub(crate) mod identify;
 pub mod keys;
 pub mod links;
-#[doc(hidden)]
 pub mod outbound;
 mod path;
 mod preset;
@@ -25,7 +24,6 @@ pub(crate) mod proxy;
 pub mod relay;
 #[doc(hidden)]
 pub mod tasks;
-#[doc(hidden)]
 pub mod waking;
 
 pub use {

@@ -2,7 +2,6 @@
 
 /// Declares a builder's error. The types are equal but must stay distinct, because programs
 /// implement `From` for several of them.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! builder_error {
     ($name:ident) => {

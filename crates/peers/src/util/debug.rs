@@ -2,7 +2,6 @@
 
 /// Implements `Debug` like the derive, but shows only the listed fields and adds no bounds. Type
 /// parameters are declared in brackets. `name: .method()` shows a value that is computed from `self`.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! impl_debug {
     ($([$($parameters:tt)*])? $name:ident $(<$($argument:tt),*>)? { $($fields:tt)* }) => {

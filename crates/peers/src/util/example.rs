@@ -3,7 +3,6 @@
 /// Opens an example's `main` with a node `network`, which stays on this machine. `two_nodes` adds
 /// the node `other`, and `group` a group. With `server`, `network` is the client of a running
 /// server. The example ends with `# Ok(()) }`.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! example {
     () => {

@@ -8,14 +8,12 @@ use {
 };
 
 /// How long a cancelled search for a job waits to be resumed.
-#[doc(hidden)]
 pub const MAX_PARKED: Duration = Duration::from_secs(1);
 /// A claimed job is parked for at most its lease divided by this. The worker gets the rest of the
 /// lease.
 const LEASE_DIVISOR: u32 = 10;
 
 /// Returns how long the job of a cancelled call waits for the next call.
-#[doc(hidden)]
 pub fn parking_time(lease: Duration) -> Duration {
     MAX_PARKED.min(lease / LEASE_DIVISOR)
 }
@@ -53,20 +51,18 @@ impl Action {
 #[derive(Clone, Copy, Debug)]
 pub struct LeaseId(pub Digest);
 
+#[doc(hidden)]
 impl LeaseId {
-    #[doc(hidden)]
     pub fn bytes(self) -> [u8; 16] {
         prefix(&self.0)
     }
 
-    #[doc(hidden)]
     pub fn number(self) -> u128 {
         u128::from_le_bytes(self.bytes())
     }
 }
 
 /// Returns a number that changes when an object is restored, recovered, or dropped and created again.
-#[doc(hidden)]
 pub fn history_mark(stamp: Option<Stamp>) -> u64 {
     let parts = stamp.map(|stamp| (stamp.cluster, stamp.epoch.id, stamp.generation));
     let digest = Digest::hash(&postcard::to_allocvec(&parts).expect("numbers can be encoded"));

@@ -4,7 +4,6 @@
 ///
 /// A row has the field, the type, the name, the help text, and the unit unless it is `Count`. The
 /// constructor takes the labels, `network` first. A row that ends in `[..1]` has only that label.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! meter {
     ($(#[$doc:meta])* $vis:vis struct $meter:ident {

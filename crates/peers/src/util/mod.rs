@@ -15,15 +15,11 @@ pub mod inspection;
 #[doc(hidden)]
 pub mod late;
 pub mod leases;
-#[doc(hidden)]
 pub mod level;
-#[doc(hidden)]
 mod log_once;
 pub mod logged;
-#[doc(hidden)]
 mod meter;
 pub mod paths;
-#[doc(hidden)]
 pub mod pinned;
 pub mod private_file;
 pub mod progress;
@@ -32,16 +28,13 @@ mod quota;
 mod short;
 #[doc(hidden)]
 pub mod slots;
-#[doc(hidden)]
 pub mod space;
 pub mod texts;
-#[doc(hidden)]
 mod threads;
 #[doc(hidden)]
 mod timeouts;
 #[doc(hidden)]
 mod unlogged;
-#[doc(hidden)]
 mod untyped;
 pub mod variables;
 
@@ -71,5 +64,4 @@ pub use {
 pub(crate) use {short::show_short, timeouts::SLOW_WARNING_INTERVAL};
 
 /// The name of the file in a data directory that holds the node's key.
-#[doc(hidden)]
 pub const IDENTITY_FILE: &str = "identity";

@@ -56,7 +56,6 @@ pub fn has_secret_label(text: &str) -> bool {
 
 /// Returns whether `path` looks like a file's secret content. This is a guess, so it must not
 /// decide whether a path is accepted.
-#[doc(hidden)]
 pub fn is_content(path: &Path) -> bool {
     let text = path.to_string_lossy();
     let text = text.trim();

@@ -5,7 +5,6 @@
 
 /// Adds a test that pins the shapes of these types: the names, order and types of their fields and
 /// variants. `mosaik-primitives` pins how a shape is encoded.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! shapes {
     ($name:literal: $($datum:ty),+) => {

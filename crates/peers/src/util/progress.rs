@@ -66,7 +66,6 @@ impl Progress {
 }
 
 /// Returns the text that stands for a node in [`Progress::worker`].
-#[doc(hidden)]
 pub fn worker_label(name: &str, node: &PeerId) -> String {
     let label = format!("{} {}", clip(name, MAX_WORKER_BYTES - 16), node.fmt_short());
     label.trim_start().to_owned()
@@ -83,13 +82,11 @@ fn millis_up(time: Duration) -> u64 {
 }
 
 /// Returns the due time for `delay`, or `None` if the delay exceeds [`MAX_DELAY`].
-#[doc(hidden)]
 pub fn due_after(delay: Duration) -> Option<Due> {
     (delay <= MAX_DELAY).then(|| Due::After(millis_up(delay)))
 }
 
 /// Returns the due time for `time`, or `None` if that is more than [`MAX_DELAY`] ahead.
-#[doc(hidden)]
 pub fn due_at(time: SystemTime) -> Option<Due> {
     let since = |earlier| time.duration_since(earlier).unwrap_or_default();
     (since(SystemTime::now()) <= MAX_DELAY)

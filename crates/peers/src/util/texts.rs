@@ -12,16 +12,12 @@ use {
 pub(crate) const DENIED: &str = "not allowed: ";
 /// Starts the text with which a server refuses a collection whose name has content under another
 /// id.
-#[doc(hidden)]
 pub const STRANDED: &str = "stranded data: ";
 /// The detail of a server's refusal of a queue.
-#[doc(hidden)]
 pub const OTHER_ORDER: &str = "the servers keep this queue with another order of priorities";
 /// The kind of rule that applies only to a collection's writers.
-#[doc(hidden)]
 pub const WRITER_TICKET: &str = "writer ticket";
 /// Part of a stall's first sentence, if that lists the missing voters.
-#[doc(hidden)]
 pub const VOTERS_MISSING: &str = "voters missing";
 const RESTART: &str = "; restart this node";
 const KEY_TYPE: &str = "the key type of this";
@@ -54,7 +50,6 @@ pub fn is_other_order(detail: &str) -> bool {
 }
 
 /// Returns the text for a `Halted::Other`, marked as a halt that a restart ends.
-#[doc(hidden)]
 pub fn until_restart(why: &str) -> String {
     format!("{why}{RESTART}")
 }
@@ -65,7 +60,6 @@ pub fn needs_restart(why: &str) -> bool {
 }
 
 /// Removes the first sentence of a stall's message, if it lists the missing voters.
-#[doc(hidden)]
 pub fn without_missing_voters(message: &str) -> &str {
     match message.split_once(". ") {
         Some((first, rest)) if first.contains(VOTERS_MISSING) => rest,
@@ -74,7 +68,6 @@ pub fn without_missing_voters(message: &str) -> &str {
 }
 
 /// Returns an entry of `Object::rules`.
-#[doc(hidden)]
 pub fn rule(kind: &str, signature: &Digest) -> String {
     format!("{kind} {}", signature.short())
 }

@@ -23,7 +23,6 @@ pub fn text(variable: &str) -> Option<String> {
 }
 
 /// Like [`text`], but also strips quotes. Used for the sources of vendors' certificates.
-#[doc(hidden)]
 pub fn unquoted(variable: &str) -> Option<String> {
     let value = text(variable)?.trim_matches(['"', '\'']).to_owned();
     (!value.is_empty()).then_some(value)

@@ -3,9 +3,7 @@
 //! The validator does no I/O. It finds a running node through `host`, and a task of that node fetches
 //! the collateral from a `service`.
 
-#[doc(hidden)]
 pub mod collateral;
-#[doc(hidden)]
 pub mod host;
 pub mod service;
 pub mod supply;

@@ -77,8 +77,8 @@ pub struct IncompatiblePeer {
     pub process: Option<u32>,
 }
 
+#[doc(hidden)]
 impl IncompatiblePeer {
-    #[doc(hidden)]
     pub const fn kind(&self) -> &'static str {
         if self.mismatch.is_release() {
             problem_kind::OTHER_RELEASE
@@ -87,7 +87,6 @@ impl IncompatiblePeer {
         }
     }
 
-    #[doc(hidden)]
     pub fn detail(&self) -> String {
         let process = self.process.map(|id| format!(" (process {id})"));
         let difference = match self.mismatch {
@@ -108,7 +107,6 @@ impl IncompatiblePeer {
         format!("the node {peer}{process} {difference}")
     }
 
-    #[doc(hidden)]
     pub const fn remedy(&self) -> &'static str {
         match self.mismatch {
             Mismatch::EarlierRelease | Mismatch::LaterRelease => {

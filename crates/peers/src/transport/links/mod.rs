@@ -29,7 +29,6 @@
 #[doc(hidden)]
 mod accept;
 mod addressee;
-#[doc(hidden)]
 mod admission;
 #[doc(hidden)]
 mod ask;
@@ -44,7 +43,6 @@ mod guests;
 #[doc(hidden)]
 pub mod header;
 mod incompatible;
-#[doc(hidden)]
 mod liveness;
 mod meter;
 #[doc(hidden)]

@@ -19,7 +19,6 @@ const REFUSAL_LIFETIME: Duration = Duration::from_mins(10);
 const MAX_REASON_BYTES: usize = 512;
 
 /// Adds its state to a report, without waiting for anything but short locks.
-#[doc(hidden)]
 pub trait Probe: Send + Sync {
     fn report(&self, report: &mut Report);
 }

@@ -23,7 +23,6 @@ macro_rules! reports {
 /// Builds a part of a report from a struct literal. Fields that are left out keep their defaults.
 ///
 /// The types are `non_exhaustive`, so the other crates of the library cannot use literals themselves.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! report {
     ($name:path { $($field:ident $(: $value:expr)?),+ $(,)? }) => {
@@ -436,17 +435,16 @@ impl Report {
     }
 }
 
+#[doc(hidden)]
 impl Problem {
     /// Sets the peers that are involved.
     #[must_use]
-    #[doc(hidden)]
     pub fn involving(self, peers: Vec<Digest>) -> Self {
         Self { peers, ..self }
     }
 
     /// Makes the problem an error, or else a warning.
     #[must_use]
-    #[doc(hidden)]
     pub fn error_if(self, is_error: bool) -> Self {
         Self { is_error, ..self }
     }

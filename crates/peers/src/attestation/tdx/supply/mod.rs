@@ -5,7 +5,6 @@
 
 mod files;
 mod schedule;
-#[doc(hidden)]
 mod worker;
 
 pub use files::COLLATERAL_ENV;

@@ -28,7 +28,6 @@ mod mainline;
 mod nodes;
 mod record;
 mod run;
-#[doc(hidden)]
 mod settings;
 mod start;
 mod status;

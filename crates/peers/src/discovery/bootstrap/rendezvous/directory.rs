@@ -149,7 +149,6 @@ fn bases(
 }
 
 /// Returns the owner-only directories for control sockets, creating them if necessary.
-#[doc(hidden)]
 pub fn control_directories() -> Vec<std::io::Result<PathBuf>> {
     runtime_directories("control")
 }

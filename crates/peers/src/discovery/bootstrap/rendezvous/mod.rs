@@ -22,7 +22,6 @@ mod holdings;
 #[cfg(unix)]
 mod note;
 #[cfg(unix)]
-#[doc(hidden)]
 mod presence;
 #[cfg(unix)]
 mod removed;
@@ -61,17 +60,14 @@ pub enum StateDirectory {}
 
 #[cfg(not(unix))]
 impl StateDirectory {
-    #[doc(hidden)]
     pub const fn find() -> Option<Self> {
         None
     }
 
-    #[doc(hidden)]
     pub const fn path(&self) -> &std::path::Path {
         match *self {}
     }
 
-    #[doc(hidden)]
     pub const fn create(&self) -> std::io::Result<()> {
         match *self {}
     }
@@ -85,17 +81,14 @@ pub struct Presence;
 
 #[cfg(not(unix))]
 impl Presence {
-    #[doc(hidden)]
     pub fn announce(_: core::num::NonZeroU64) -> Self {
         Self
     }
 
-    #[doc(hidden)]
     pub fn is_running(_: core::num::NonZeroU64) -> Option<bool> {
         None
     }
 
-    #[doc(hidden)]
     pub fn sweep() {}
 }
 
