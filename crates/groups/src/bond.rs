@@ -202,7 +202,6 @@ type Map = BTreeMap<PeerId, Arc<BondState>>;
 /// Maximum number of disconnected peers whose disconnect time is kept.
 const MAX_DISCONNECTED: usize = 1_024;
 
-#[doc(hidden)]
 pub struct BondsSender {
     bonds: watch::Sender<Arc<Map>>,
     since: Instant,

@@ -202,9 +202,11 @@ impl<S, M> GroupBuilder<'_, S, M> {
     pub fn without_keepers(self) -> Self {
         self.with_hosting_mode(HostingMode::Exempt)
     }
+}
 
+#[doc(hidden)]
+impl<S, M> GroupBuilder<'_, S, M> {
     /// Runs the group with `timings`, while its id still derives from the consensus settings.
-    #[doc(hidden)]
     pub const fn with_timings(mut self, timings: ConsensusConfig) -> Self {
         self.timings = Some(timings);
         self
@@ -212,31 +214,26 @@ impl<S, M> GroupBuilder<'_, S, M> {
 
     /// Replaces the machine's command shape. Members compare their shapes with each other's, and
     /// with that of the stored log.
-    #[doc(hidden)]
     pub const fn with_commands(mut self, shape: ShapeOf) -> Self {
         self.commands = Some(shape);
         self
     }
 
-    #[doc(hidden)]
     pub fn consensus(&self) -> ConsensusConfig {
         self.consensus.clone()
     }
 
-    #[doc(hidden)]
     pub fn with_naming(mut self, naming: Naming) -> Self {
         self.naming = naming;
         self
     }
 
-    #[doc(hidden)]
     pub fn with_hosting_mode(mut self, hosting_mode: HostingMode) -> Self {
         self.hosting_mode = hosting_mode;
         self
     }
 
     /// Makes the servers list the group as a machine, unless the group is exempt from them.
-    #[doc(hidden)]
     pub fn with_machine_description(self, description: Vec<u8>) -> Self {
         match self.hosting_mode {
             HostingMode::Exempt => self,
@@ -245,28 +242,24 @@ impl<S, M> GroupBuilder<'_, S, M> {
     }
 
     /// See [`Naming::is_unlisted`].
-    #[doc(hidden)]
     pub const fn unlisted(mut self, is_unlisted: bool) -> Self {
         self.naming.is_unlisted = is_unlisted;
         self
     }
 
     /// Adds a collection's secret to the key, which is only its name.
-    #[doc(hidden)]
     pub const fn with_secret(mut self, secret: GroupSecret) -> Self {
         self.secret = secret;
         self
     }
 
     /// Makes the group end at once if `refusal` gives a reason.
-    #[doc(hidden)]
     pub const fn with_refusal(mut self, refusal: Option<&'static str>) -> Self {
         self.refusal = refusal;
         self
     }
 
     /// Tells reports which collection the group holds, and its key and value types.
-    #[doc(hidden)]
     pub fn with_kind(mut self, kind: &str, types: [String; 2]) -> Self {
         self.kind = Some(kind.into());
         self.types = types;
@@ -274,7 +267,6 @@ impl<S, M> GroupBuilder<'_, S, M> {
     }
 
     /// Attaches a collection's shared state, which its handles retrieve with [`Group::view`].
-    #[doc(hidden)]
     pub fn with_view(mut self, view: View) -> Self {
         self.view = Some(view);
         self

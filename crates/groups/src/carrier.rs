@@ -22,7 +22,6 @@ pub struct Handover {
 
 /// Rewrites commands when two forks of a group merge, so that the losing fork's commands have the
 /// same effects on the winning fork. A group without a `Carrier` sends its commands unchanged.
-#[doc(hidden)]
 pub trait Carrier: Any + Send + Sync {
     /// Returns a replacement for each command in `handover`, or `None` if the local state machine
     /// has not caught up with those commands yet. May block.

@@ -107,13 +107,6 @@ pub enum Halted {
     },
 }
 
-impl Halted {
-    #[doc(hidden)]
-    pub const fn lacking(LacksLevel { needed, supported }: LacksLevel) -> Self {
-        Self::FeatureLevel { needed, supported }
-    }
-}
-
 /// An error from executing commands.
 ///
 /// Most variants return the commands to the caller. Except with [`CommandError::Unknown`],
@@ -294,16 +287,19 @@ impl<M: StateMachine> fmt::Debug for QueryError<M> {
     }
 }
 
+#[doc(hidden)]
 impl Halted {
+    pub const fn lacking(LacksLevel { needed, supported }: LacksLevel) -> Self {
+        Self::FeatureLevel { needed, supported }
+    }
+
     /// Returns a reason for halting whose remedy is a restart.
-    #[doc(hidden)]
     pub fn until_restart(why: &str) -> Self {
         Self::Other(texts::until_restart(why).into())
     }
 
     /// Returns whether a restart is the remedy. After a panic of the state machine, it would only
     /// repeat the panic.
-    #[doc(hidden)]
     pub fn needs_restart(&self) -> bool {
         match self {
             Self::Storage(_) | Self::CannotStartOver => true,

@@ -74,7 +74,6 @@ pub type IsDropped<'a> = &'a dyn Fn(&GroupId, Generation) -> bool;
 
 /// What lower layers need from the topics that a group holds. `server/topics/log/attachment.rs`
 /// implements it.
-#[doc(hidden)]
 pub trait HeldTopics: Send + Sync {
     /// Returns whether the group is a shared log, rather than one topic's own.
     fn is_shared(&self) -> bool;

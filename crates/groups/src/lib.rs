@@ -23,9 +23,7 @@ mod error;
 mod event;
 pub mod founding;
 #[cfg(fuzzing)]
-#[doc(hidden)]
 pub mod fuzzing;
-#[doc(hidden)]
 pub(crate) mod grants;
 mod handle;
 mod index;
@@ -39,8 +37,8 @@ mod machine;
 mod manage;
 #[cfg(test)]
 mod membership_tests;
-#[doc(hidden)]
 mod metrics;
+#[doc(hidden)]
 pub mod naming;
 #[doc(hidden)]
 pub mod peer_policy;
@@ -120,5 +118,4 @@ pub use {
 };
 
 /// How many groups under keepers start, or learn of a lost or new peer, at a time (ADR 52).
-#[doc(hidden)]
 pub const WAKING: usize = 128;

@@ -4,59 +4,42 @@
 use {mosaik_peers::util::GroupId, mosaik_primitives::Digest};
 
 /// The functions through which handles without a replica reach collections.
-#[doc(hidden)]
 pub const CALL: &str = "mosaik.clients.call";
-#[doc(hidden)]
 pub const SCAN: &str = "mosaik.clients.scan";
 
 /// Precedes a machine's name in the function through which its members serve it.
 pub const MACHINE_PREFIX: &str = "mosaik.machines.";
 
 /// The function that every keeper serves.
-#[doc(hidden)]
 pub const KEEPERS: &str = "mosaik.keepers";
 /// The function through which all topics are used.
-#[doc(hidden)]
 pub const TOPICS: &str = "mosaik.clients.topics";
 /// The function that takes several requests to topics at once.
-#[doc(hidden)]
 pub const BUNDLES: &str = "mosaik.clients.topics.bundles";
 /// The function through which servers ask each other about their disks and files.
-#[doc(hidden)]
 pub const DISKS: &str = "mosaik.servers.disks";
 /// The function through which servers ask each other about their clusters.
-#[doc(hidden)]
 pub const CLUSTER: &str = "mosaik.servers.cluster";
 /// The function through which servers ask each other for the reports from which they plan repairs.
-#[doc(hidden)]
 pub const SURVEY: &str = "mosaik.servers.survey";
 /// The function through which servers ask each other about their copies of placed groups.
-#[doc(hidden)]
 pub const HOLDINGS: &str = "mosaik.servers.holdings";
 /// The functions through which a server has an object's holders serve an administrator.
-#[doc(hidden)]
 pub const ERRANDS: &str = "mosaik.servers.errands";
-#[doc(hidden)]
 pub const RELAYED_EXPORT: &str = "mosaik.servers.errands.export";
 /// The function through which servers offer each other the leadership of groups.
-#[doc(hidden)]
 pub const LEADERS: &str = "mosaik.servers.leaders";
 /// The function through which a server gathers the backup of a spread cluster.
-#[doc(hidden)]
 pub const BACKUPS: &str = "mosaik.servers.backups";
 /// The functions through which objects are listed, dropped, imported and exported.
-#[doc(hidden)]
 pub const ADMIN: &str = "mosaik.servers.admin";
-#[doc(hidden)]
 pub const EXPORT: &str = "mosaik.servers.export";
 /// The file in a data directory that says which generation of each group the store has.
-#[doc(hidden)]
 pub const GENERATIONS_FILE: &str = "generations";
 pub use mosaik_state::cluster::registry::TOPIC_PREFIX;
 
 #[derive(Clone, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
-#[doc(hidden)]
 pub struct Naming {
     /// A digest of a collection's name and kind, without its types or settings.
     pub key: Option<Digest>,
@@ -88,7 +71,6 @@ pub struct Naming {
 
 /// Returns the tag that a node publishes while its replica of `group` is sealed, awaits a
 /// migration, or is superseded by another group of the same name.
-#[doc(hidden)]
 pub fn closed_tag(group: &GroupId) -> Digest {
     group.derive("closed")
 }

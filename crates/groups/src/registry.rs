@@ -267,7 +267,14 @@ impl Joined {
 impl_debug! { Groups { .. } }
 
 impl Groups {
-    #[doc(hidden)]
+    /// Returns a builder for joining the group of nodes that hold this key.
+    pub fn with_key(&self, key: impl Into<GroupKey>) -> GroupBuilder<'_> {
+        GroupBuilder::new(self, key.into())
+    }
+}
+
+#[doc(hidden)]
+impl Groups {
     pub fn start(
         links: &Links,
         discovery: &Discovery,
@@ -337,25 +344,17 @@ impl Groups {
         groups
     }
 
-    /// Returns a builder for joining the group of nodes that hold this key.
-    pub fn with_key(&self, key: impl Into<GroupKey>) -> GroupBuilder<'_> {
-        GroupBuilder::new(self, key.into())
-    }
-
     /// Watches whether this node has ever joined a group. Each new group notifies the receiver.
-    #[doc(hidden)]
     pub fn joins(&self) -> watch::Receiver<bool> {
         self.0.joins.subscribe()
     }
 
     /// Returns the groups that the application has handles to, including halted ones, but no
     /// dormant ones.
-    #[doc(hidden)]
     pub fn overview(&self) -> Vec<Overview> {
         self.overview_of(&Scope::All)
     }
 
-    #[doc(hidden)]
     pub fn changes(&self) -> &Changes {
         &self.0.changes
     }
@@ -366,20 +365,17 @@ impl Groups {
 
     /// Returns how long to pause after a pass over all groups and topics, so that such passes take
     /// little of the time.
-    #[doc(hidden)]
     pub fn pause_after_pass(&self) -> Duration {
         PAUSE_PER_GROUP * self.0.joined.lock().len() as u32
             + PAUSE_PER_TOPIC * self.0.changes.shared_topics() as u32
     }
 
-    #[doc(hidden)]
     pub fn overview_of(&self, scope: &Scope) -> Vec<Overview> {
         let mut members = self.overview_with_dormant(scope);
         members.retain(|member| !member.shared.is_dormant());
         members
     }
 
-    #[doc(hidden)]
     pub fn overview_with_dormant(&self, scope: &Scope) -> Vec<Overview> {
         let joined = self.0.joined.lock();
         let existing = scope.of(&joined).filter_map(|(_, joined)| {
@@ -400,7 +396,6 @@ impl Groups {
     }
 
     /// Puts all groups under keepers.
-    #[doc(hidden)]
     pub fn take_role(
         &self,
         is_client: bool,
@@ -420,7 +415,6 @@ impl Groups {
     }
 
     /// Returns whether the node has a readable history of `group` on disk.
-    #[doc(hidden)]
     pub async fn has_stored(&self, group: GroupId) -> bool {
         let found = self
             .with_store(move |store| super::has_history(store, group).map_err(io::Error::other));
@@ -430,7 +424,6 @@ impl Groups {
 
     /// Records which collections `group` has replaced, so that their data does not count as
     /// stranded.
-    #[doc(hidden)]
     pub fn set_predecessors(&self, group: &Shared, predecessors: &[GroupId]) {
         if core::mem::replace(&mut *group.predecessors.lock(), predecessors.to_vec())
             != predecessors
@@ -439,7 +432,6 @@ impl Groups {
         }
     }
 
-    #[doc(hidden)]
     pub fn has_joined(&self, group: &GroupId) -> bool {
         self.0
             .joined
@@ -449,7 +441,6 @@ impl Groups {
     }
 
     /// Returns the data directory, if the node has one and is running.
-    #[doc(hidden)]
     pub fn directory(&self) -> Option<std::path::PathBuf> {
         Some(
             self.0
@@ -463,23 +454,19 @@ impl Groups {
     }
 
     /// Returns the notes on the data directory, if the node has any and is running.
-    #[doc(hidden)]
     pub fn notes(&self) -> Option<Arc<OwnNotes>> {
         self.0.notes.upgrade()
     }
 
-    #[doc(hidden)]
     pub fn is_durable(&self) -> bool {
         self.0.durable
     }
 
-    #[doc(hidden)]
     pub fn has_role(&self) -> bool {
         self.0.role.get().is_some()
     }
 
     /// Returns whether this node has a [`Warden`].
-    #[doc(hidden)]
     pub fn is_guarded(&self) -> bool {
         self.0.warden.is_some()
     }
@@ -487,7 +474,6 @@ impl Groups {
     /// Passes the owner's order to this node's member of `group`: unless it finds a leader, it
     /// continues from the best log in reach, or bootstraps the group if there is none. Returns
     /// `false` if this node does not run the group.
-    #[doc(hidden)]
     pub fn recover_by_order(&self, group: &GroupId) -> bool {
         let joined = self.0.joined.lock();
         let running = joined.get(group).filter(|joined| joined.live().is_some());
@@ -499,13 +485,11 @@ impl Groups {
 
     /// Returns the persistent lower bound for the fencing tokens of this node's new locks, or
     /// `None` if it is unavailable.
-    #[doc(hidden)]
     pub fn token_floor(&self) -> Option<Arc<TokenFloor>> {
         self.0.token_floor.clone()
     }
 
     /// Leaves every group, with a timeout.
-    #[doc(hidden)]
     pub async fn close(&self) {
         let (done, left) = oneshot::channel();
         if !self.0.inbox.notify(Command::Close(done)) {

@@ -207,7 +207,6 @@ pub(crate) fn members(membership: &consensus::Membership) -> Vec<GroupMember> {
 
 /// Returns whether this member is waiting for enough nodes to form a new group. If it has seen a
 /// stall or a peer has refused it, the group already exists and more nodes would not help.
-#[doc(hidden)]
 pub fn is_forming(status: &GroupStatus) -> bool {
     status.role == Role::Joining && status.stall.is_none() && status.refused_by.is_none()
 }

@@ -71,7 +71,6 @@ pub(super) async fn open(
 }
 
 /// Opens the store of a data directory, and refuses a damaged one.
-#[doc(hidden)]
 pub async fn open_strictly(directory: PathBuf, network: NetworkId) -> Result<DiskStore, Error> {
     Ok(open(directory, DamagedData::Refuse, network).await?.store)
 }

@@ -13,10 +13,8 @@
 //! fields of a part are private to its module.
 
 mod backlog;
-#[doc(hidden)]
 pub(super) mod blocked;
 mod health;
-#[doc(hidden)]
 pub(super) mod holding;
 mod inbox;
 mod io;
@@ -24,7 +22,6 @@ mod lanes;
 mod leaving;
 mod log;
 mod member;
-#[doc(hidden)]
 pub(super) mod membership;
 mod outputs;
 mod permits;
@@ -36,7 +33,6 @@ mod run;
 #[doc(hidden)]
 pub(super) mod setup;
 mod timers;
-#[doc(hidden)]
 pub(super) mod warden;
 
 pub(super) use {

@@ -7,7 +7,6 @@ pub use mosaik_protocol::consensus::Permit;
 /// Guards all groups of a node whose host may roll back or copy its disk.
 ///
 /// The node's key must be new in every process. No method may block.
-#[doc(hidden)]
 pub trait Warden: Send + Sync {
     /// Decides whether this node may start a history of `group`. After a refusal, the node asks
     /// again about once a second. At most one request per group is in flight.

@@ -11,7 +11,6 @@ pub mod directories;
 #[doc(hidden)]
 pub mod names;
 mod reservation;
-#[doc(hidden)]
 pub mod servers;
 #[doc(hidden)]
 pub mod settings;

@@ -99,15 +99,14 @@ impl Overview {
     }
 }
 
+#[doc(hidden)]
 impl Groups {
     /// Pauses all groups. Returns `None` if the node is closing.
-    #[doc(hidden)]
     pub async fn hold(&self) -> Option<Hold> {
         Hold::begin(&self.0.inbox).await
     }
 
     /// Runs `work` on the store, where it may block. Closing the node waits for that.
-    #[doc(hidden)]
     pub async fn with_store<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut DiskStore) -> io::Result<T> + Send + 'static,

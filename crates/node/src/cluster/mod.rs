@@ -16,7 +16,6 @@ mod operator;
 pub mod positional;
 #[doc(hidden)]
 pub mod refusals;
-#[doc(hidden)]
 mod registry;
 mod role;
 #[doc(hidden)]

@@ -30,7 +30,6 @@ pub type Handler<Q, A, E = NoObject, const MAX_BYTES: usize = { usize::MAX }> =
     functions::Handler<Received<Q, MAX_BYTES>, Message<A>, Refused<E>>;
 pub type Refused<E = NoObject> = Message<Refusal<E>>;
 
-#[doc(hidden)]
 pub trait Body: Serialize + DeserializeOwned + Send + 'static {}
 
 impl<T: Serialize + DeserializeOwned + Send + 'static> Body for T {}

@@ -9,7 +9,6 @@ use {
 };
 
 /// How one request reaches a server in its protocol.
-#[doc(hidden)]
 pub trait Route: Send {
     type Answer: Send;
     type Error: ObjectError + Send + Sync;

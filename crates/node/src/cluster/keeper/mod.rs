@@ -26,22 +26,17 @@ mod handle;
 mod holding;
 mod level;
 mod logs;
-#[doc(hidden)]
 mod machines;
 mod noting;
-#[doc(hidden)]
 mod objects;
 pub(crate) mod offsite;
-#[doc(hidden)]
 mod operator;
-#[doc(hidden)]
 mod orders;
 mod plan;
 #[doc(hidden)]
 mod planning;
 #[doc(hidden)]
 mod problems;
-#[doc(hidden)]
 mod quorums;
 #[doc(hidden)]
 mod readiness;

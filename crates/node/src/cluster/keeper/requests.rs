@@ -21,7 +21,6 @@ use {
 const MAX_CONCURRENT: usize = 8_192;
 
 /// Opens collections from their descriptions. The server implements this.
-#[doc(hidden)]
 pub trait CollectionHost: Send + Sync {
     /// Checks the description that `client` has sent, and has the registry record it.
     fn admit<'a>(
