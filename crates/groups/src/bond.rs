@@ -121,6 +121,13 @@ pub struct Bond<M: StateMachine> {
 }
 
 impl<M: StateMachine> Bond<M> {
+    const fn new(state: Arc<BondState>) -> Self {
+        Self {
+            state,
+            machine: PhantomData,
+        }
+    }
+
     /// Ends the bond and tells the peer why. Returns once the bond has ended. Members re-establish
     /// lost bonds, so this does not exclude a peer from the group.
     ///
@@ -175,10 +182,7 @@ impl<M: StateMachine> Bond<M> {
 
 impl<M: StateMachine> Clone for Bond<M> {
     fn clone(&self) -> Self {
-        Self {
-            state: Arc::clone(&self.state),
-            machine: PhantomData,
-        }
+        Self::new(Arc::clone(&self.state))
     }
 }
 
@@ -310,10 +314,7 @@ impl<M: StateMachine> Bonds<M> {
     /// Returns all current bonds, ordered by peer id.
     pub fn iter(&self) -> impl Iterator<Item = Bond<M>> + use<M> {
         let states: Vec<_> = self.now().values().map(Arc::clone).collect();
-        states.into_iter().map(|state| Bond {
-            state,
-            machine: PhantomData,
-        })
+        states.into_iter().map(Bond::new)
     }
 
     #[doc(hidden)]
@@ -366,11 +367,7 @@ impl<M: StateMachine> Bonds<M> {
 
     /// Returns the bond with this peer.
     pub fn get(&self, peer_id: &PeerId) -> Option<Bond<M>> {
-        let state = self.now().get(peer_id).map(Arc::clone)?;
-        Some(Bond {
-            state,
-            machine: PhantomData,
-        })
+        self.now().get(peer_id).cloned().map(Bond::new)
     }
 }
 

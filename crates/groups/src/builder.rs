@@ -31,6 +31,16 @@ type ShapeOf = fn() -> Option<Arc<Shape>>;
 pub struct GroupBuilder<'g, S = (), M = ()> {
     groups: &'g Groups,
     key: GroupKey,
+    options: Options,
+    storage: S,
+    machine: M,
+    factory: Option<MachineFactory<M>>,
+    view: Option<View>,
+}
+
+/// The settings that stay when the builder gets a state machine or a store.
+#[derive(Default)]
+struct Options {
     secret: GroupSecret,
     refusal: Option<&'static str>,
     consensus: ConsensusConfig,
@@ -39,10 +49,6 @@ pub struct GroupBuilder<'g, S = (), M = ()> {
     commands: Option<ShapeOf>,
     auth: Vec<Arc<dyn TicketValidator>>,
     writers: Vec<Arc<dyn TicketValidator>>,
-    storage: S,
-    machine: M,
-    factory: Option<MachineFactory<M>>,
-    view: Option<View>,
     name: Option<Arc<str>>,
     kind: Option<Arc<str>>,
     types: [String; 2],
@@ -50,29 +56,18 @@ pub struct GroupBuilder<'g, S = (), M = ()> {
     naming: Naming,
 }
 
-impl_debug! { [S, M] GroupBuilder<'_, S, M> { key, consensus, .. } }
+impl_debug! { [S, M] GroupBuilder<'_, S, M> { key, consensus: .options.consensus, .. } }
 
 impl<'g> GroupBuilder<'g> {
     pub(super) fn new(groups: &'g Groups, key: GroupKey) -> Self {
         Self {
             groups,
             key,
-            secret: GroupSecret::None,
-            refusal: None,
-            consensus: ConsensusConfig::default(),
-            timings: None,
-            commands: None,
-            auth: Vec::new(),
-            writers: Vec::new(),
+            options: Options::default(),
             storage: (),
             machine: (),
             factory: None,
             view: None,
-            name: None,
-            kind: None,
-            types: Default::default(),
-            hosting_mode: HostingMode::default(),
-            naming: Naming::default(),
         }
     }
 
@@ -84,22 +79,11 @@ impl<'g> GroupBuilder<'g> {
         GroupBuilder {
             groups: self.groups,
             key: self.key,
-            secret: self.secret,
-            refusal: self.refusal,
-            consensus: self.consensus,
-            timings: self.timings,
-            commands: self.commands,
-            auth: self.auth,
-            writers: self.writers,
+            options: self.options,
             storage: InMemoryLogStore::default(),
             machine: state_machine,
             factory: None,
             view: None,
-            name: self.name,
-            kind: self.kind,
-            types: self.types,
-            hosting_mode: self.hosting_mode,
-            naming: self.naming,
         }
     }
 
@@ -143,22 +127,11 @@ impl<'g, M: StateMachine> GroupBuilder<'g, InMemoryLogStore<M::Command>, M> {
         GroupBuilder {
             groups: self.groups,
             key: self.key,
-            secret: self.secret,
-            refusal: self.refusal,
-            consensus: self.consensus,
-            timings: self.timings,
-            commands: self.commands,
-            auth: self.auth,
-            writers: self.writers,
+            options: self.options,
             storage,
             machine: self.machine,
             factory: self.factory,
             view: self.view,
-            name: self.name,
-            kind: self.kind,
-            types: self.types,
-            hosting_mode: self.hosting_mode,
-            naming: self.naming,
         }
     }
 }
@@ -166,14 +139,14 @@ impl<'g, M: StateMachine> GroupBuilder<'g, InMemoryLogStore<M::Command>, M> {
 impl<S, M> GroupBuilder<'_, S, M> {
     /// Sets the consensus timeouts and size limits. Default: [`ConsensusConfig::default`].
     pub const fn with_consensus_config(mut self, consensus: ConsensusConfig) -> Self {
-        self.consensus = consensus;
+        self.options.consensus = consensus;
         self
     }
 
     /// Admits only peers with a ticket that `auth` accepts. If there are several validators, each
     /// of them must accept a ticket of the peer.
     pub fn require_ticket(mut self, auth: impl TicketValidator) -> Self {
-        self.auth.push(Arc::new(auth));
+        self.options.auth.push(Arc::new(auth));
         self
     }
 
@@ -186,14 +159,14 @@ impl<S, M> GroupBuilder<'_, S, M> {
     /// Unauthorized messages are ignored, counted, and reported as
     /// [`Event::NotAllowed`](super::Event::NotAllowed).
     pub fn require_writer_ticket(mut self, writers: impl TicketValidator) -> Self {
-        self.writers.push(Arc::new(writers));
+        self.options.writers.push(Arc::new(writers));
         self
     }
 
     /// Sets the name under which reports show the group. It is not part of the
     /// group's id. Default: the type of the state machine.
     pub fn with_name(mut self, name: &str) -> Self {
-        self.name = Some(name.into());
+        self.options.name = Some(name.into());
         self
     }
 
@@ -208,34 +181,34 @@ impl<S, M> GroupBuilder<'_, S, M> {
 impl<S, M> GroupBuilder<'_, S, M> {
     /// Runs the group with `timings`, while its id still derives from the consensus settings.
     pub const fn with_timings(mut self, timings: ConsensusConfig) -> Self {
-        self.timings = Some(timings);
+        self.options.timings = Some(timings);
         self
     }
 
     /// Replaces the machine's command shape. Members compare their shapes with each other's, and
     /// with that of the stored log.
     pub const fn with_commands(mut self, shape: ShapeOf) -> Self {
-        self.commands = Some(shape);
+        self.options.commands = Some(shape);
         self
     }
 
     pub fn consensus(&self) -> ConsensusConfig {
-        self.consensus.clone()
+        self.options.consensus.clone()
     }
 
     pub fn with_naming(mut self, naming: Naming) -> Self {
-        self.naming = naming;
+        self.options.naming = naming;
         self
     }
 
     pub fn with_hosting_mode(mut self, hosting_mode: HostingMode) -> Self {
-        self.hosting_mode = hosting_mode;
+        self.options.hosting_mode = hosting_mode;
         self
     }
 
     /// Makes the servers list the group as a machine, unless the group is exempt from them.
     pub fn with_machine_description(self, description: Vec<u8>) -> Self {
-        match self.hosting_mode {
+        match self.options.hosting_mode {
             HostingMode::Exempt => self,
             _ => self.with_hosting_mode(HostingMode::Machine(description.into())),
         }
@@ -243,26 +216,26 @@ impl<S, M> GroupBuilder<'_, S, M> {
 
     /// See [`Naming::is_unlisted`].
     pub const fn unlisted(mut self, is_unlisted: bool) -> Self {
-        self.naming.is_unlisted = is_unlisted;
+        self.options.naming.is_unlisted = is_unlisted;
         self
     }
 
     /// Adds a collection's secret to the key, which is only its name.
     pub const fn with_secret(mut self, secret: GroupSecret) -> Self {
-        self.secret = secret;
+        self.options.secret = secret;
         self
     }
 
     /// Makes the group end at once if `refusal` gives a reason.
     pub const fn with_refusal(mut self, refusal: Option<&'static str>) -> Self {
-        self.refusal = refusal;
+        self.options.refusal = refusal;
         self
     }
 
     /// Tells reports which collection the group holds, and its key and value types.
     pub fn with_kind(mut self, kind: &str, types: [String; 2]) -> Self {
-        self.kind = Some(kind.into());
-        self.types = types;
+        self.options.kind = Some(kind.into());
+        self.options.types = types;
         self
     }
 
@@ -293,17 +266,18 @@ where
     #[inline(never)]
     #[doc(hidden)]
     pub fn join_gated(self, gate: &[Arc<dyn TicketValidator>]) -> Group<M> {
-        let mut config = GroupConfig::new(self.key, self.consensus, &self.machine, self.auth)
-            .with_writers(self.writers)
-            .with_secret(self.secret)
-            .with_labels(self.name, self.kind)
-            .with_types(self.types)
+        let options = self.options;
+        let mut config = GroupConfig::new(self.key, options.consensus, &self.machine, options.auth)
+            .with_writers(options.writers)
+            .with_secret(options.secret)
+            .with_labels(options.name, options.kind)
             .with_gate(gate)
-            .with_timings(self.timings);
-        config.hosting_mode = self.hosting_mode;
-        config.naming = self.naming;
-        config.refusal = self.refusal;
-        config.commands = self.commands.unwrap_or(config.commands);
+            .with_timings(options.timings);
+        config.types = options.types;
+        config.hosting_mode = options.hosting_mode;
+        config.naming = options.naming;
+        config.refusal = options.refusal;
+        config.commands = options.commands.unwrap_or(config.commands);
         self.groups
             .join(config, self.machine, self.factory, self.storage, self.view)
     }

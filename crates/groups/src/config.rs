@@ -112,7 +112,7 @@ pub struct GroupConfig {
     name: Arc<str>,
     kind: Arc<str>,
     /// The key and value types of a collection, for reports.
-    types: [String; 2],
+    pub(super) types: [String; 2],
     /// The shape of the commands, unless they have an encoding of their own.
     pub(super) commands: fn() -> Option<Arc<Shape>>,
     /// Whether the group stops its heartbeats while it is idle. It then notices a dead leader only
@@ -173,11 +173,6 @@ impl GroupConfig {
         self
     }
 
-    pub(super) fn with_types(mut self, types: [String; 2]) -> Self {
-        self.types = types;
-        self
-    }
-
     #[doc(hidden)]
     pub const fn types(&self) -> &[String; 2] {
         &self.types
@@ -205,7 +200,12 @@ impl GroupConfig {
     /// Returns whether the group runs a program's own state machine.
     #[doc(hidden)]
     pub fn is_programs(&self) -> bool {
-        *self.kind == *PROGRAM_KIND && !matches!(self.hosting_mode, HostingMode::Registry(_))
+        *self.kind == *PROGRAM_KIND && !self.is_registry()
+    }
+
+    /// Returns whether this is the keepers' registry.
+    pub(crate) const fn is_registry(&self) -> bool {
+        matches!(self.hosting_mode, HostingMode::Registry(_))
     }
 
     /// Returns the ids that this collection would have with compatible value types, each with a

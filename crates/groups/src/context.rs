@@ -75,7 +75,7 @@ impl dyn ApplyContext + '_ {
 }
 
 /// A committed command, ready to be applied.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Committed<C> {
     pub(crate) command: C,
     pub(crate) term: Term,
@@ -107,6 +107,11 @@ impl Applying {
             time: Cell::default(),
             awaited: Awaited::new(),
         }
+    }
+
+    /// Starts afresh in the same group, with `committed` as the last applied command.
+    pub(super) fn reset_to(&mut self, committed: Cursor) {
+        *self = Self::new(self.network_id, self.group_id, committed);
     }
 
     /// Skips the commands up to `last`.

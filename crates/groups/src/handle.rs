@@ -54,10 +54,8 @@ pub(super) struct Inner<M: StateMachine> {
 
 impl<M: StateMachine> Drop for Inner<M> {
     fn drop(&mut self) {
-        self.inbox.notify(Command::Action {
-            slot: self.slot,
-            action: Action::Leave { permanently: false },
-        });
+        self.inbox
+            .act(self.slot, Action::Leave { permanently: false });
     }
 }
 
@@ -108,7 +106,7 @@ impl<M: StateMachine> Group<M> {
 
     /// Returns the leader, if this node knows one.
     pub fn leader(&self) -> Option<PeerId> {
-        self.0.shared.leadership.borrow().leader
+        self.0.shared.leader()
     }
 
     /// Returns whether a zone or keepers make sure that the group is founded only once.
@@ -377,8 +375,7 @@ impl<M: StateMachine> Group<M> {
     }
 
     pub(super) fn send_action(&self, action: Action) {
-        let slot = self.0.slot;
-        self.0.inbox.notify(Command::Action { slot, action });
+        self.0.inbox.act(self.0.slot, action);
     }
 
     fn is_refused(&self) -> bool {

@@ -236,6 +236,16 @@ impl Shared {
         self.kept.as_ref()?.grants.as_ref()
     }
 
+    /// Returns whether the group's grants are enforced, and not only reported.
+    pub(crate) fn enforces_grants(&self) -> bool {
+        self.grants().is_some_and(|grants| grants.access.enforces())
+    }
+
+    /// Returns whether `peer` is one of the group's listed keepers.
+    pub(crate) fn lists_keeper(&self, peer: &PeerId) -> bool {
+        self.kept.as_ref().is_some_and(|kept| kept.lists(peer))
+    }
+
     pub fn is_dropped(&self) -> bool {
         self.kept
             .as_ref()

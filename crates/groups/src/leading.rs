@@ -51,7 +51,7 @@ impl Leading {
 
 impl Shared {
     pub(super) fn note_handover(&self) {
-        if self.leadership.borrow().online {
+        if self.is_online() {
             self.with_leading(|leading| leading.election_at = Some(Instant::now()));
         }
     }

@@ -107,13 +107,7 @@ impl<M: StateMachine> Group<M> {
         if peer == self.0.local {
             return Err(ManageError::StillRunning);
         }
-        if self
-            .0
-            .shared
-            .kept
-            .as_ref()
-            .is_some_and(|kept| kept.lists(&peer))
-        {
+        if self.0.shared.lists_keeper(&peer) {
             return Err(ManageError::Keeper);
         }
         let mut was_member = false;
@@ -169,7 +163,7 @@ impl<M: StateMachine> Group<M> {
     #[doc(hidden)]
     pub async fn await_online(&self) -> Result<(), ManageError> {
         let online = self.poll_status(|status| {
-            let is_online = self.0.shared.leadership.borrow().online;
+            let is_online = self.0.shared.is_online();
             obstacle(status).map(Err).or(is_online.then_some(Ok(())))
         });
         online.await.unwrap_or(Err(ManageError::Offline))
@@ -200,7 +194,7 @@ impl<M: StateMachine> Group<M> {
             .fold(STALL_REPORT_DELAY, Duration::saturating_add);
         let started = Instant::now();
         while started.elapsed() < wait_limit {
-            if *self.0.shared.ended.borrow() {
+            if self.0.shared.has_ended() {
                 return Some(Err(ManageError::Ended));
             }
             if let Some(result) = decide(&self.status()) {

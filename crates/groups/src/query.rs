@@ -3,7 +3,7 @@
 use {
     super::{index::Index, machine::StateMachine},
     core::{fmt, ops::Deref},
-    serde::{Deserialize, Deserializer, Serialize, Serializer},
+    serde::{Deserialize, Serialize},
 };
 
 /// How up to date an answer has to be.
@@ -18,6 +18,9 @@ pub enum Consistency {
 }
 
 /// An answer, and the position in the log that it reflects.
+#[derive(Serialize, Deserialize)]
+#[serde(bound(serialize = "M::QueryResult: Serialize"))]
+#[serde(bound(deserialize = "M::QueryResult: Deserialize<'de>"))]
 pub struct QueryResultAt<M: StateMachine> {
     /// The answer.
     pub result: M::QueryResult,
@@ -87,40 +90,4 @@ where
     fn eq(&self, result: &M::QueryResult) -> bool {
         self.result == *result
     }
-}
-
-impl<M: StateMachine> Serialize for QueryResultAt<M>
-where
-    M::QueryResult: Serialize,
-{
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        Serialize::serialize(
-            &Fields::<&M::QueryResult> {
-                result: &self.result,
-                at_position: self.at_position,
-            },
-            serializer,
-        )
-    }
-}
-
-impl<'de, M: StateMachine> Deserialize<'de> for QueryResultAt<M>
-where
-    M::QueryResult: Deserialize<'de>,
-{
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let fields = Fields::<M::QueryResult>::deserialize(deserializer)?;
-        Ok(Self {
-            result: fields.result,
-            at_position: fields.at_position,
-        })
-    }
-}
-
-/// The serialised form of `QueryResultAt`. `R` is the result or a reference to it.
-#[derive(Serialize, Deserialize)]
-#[serde(rename = "QueryResultAt")]
-struct Fields<R> {
-    result: R,
-    at_position: Index,
 }

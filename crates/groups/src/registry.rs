@@ -11,7 +11,7 @@ use {
         builder::{GroupBuilder, View},
         config::{Config, Durability, GroupConfig},
         driver::{
-            Action, Command, Driver, Inbox, Slot,
+            Action, Command, Driver, Inbox, Io, Slot,
             membership::admission::Admission,
             random,
             setup::{Join, Shared, SharedGuard},
@@ -185,6 +185,15 @@ pub struct Overview {
 }
 
 impl Overview {
+    /// Returns the group's id.
+    pub fn id(&self) -> &GroupId {
+        self.config.group_id()
+    }
+
+    fn act(&self, action: Action) {
+        self.inbox.act(self.slot, action);
+    }
+
     /// See [`Group::remove_member`].
     pub async fn remove_member(&self, peer: PeerId) -> Result<(), ManageError> {
         let group = self.managed.upgrade().ok_or(ManageError::Ended)?;
@@ -210,10 +219,7 @@ impl Overview {
 
     /// Asks `leader` to hand over to this node.
     pub fn ask_to_lead(&self, leader: PeerId) {
-        self.inbox.notify(Command::Action {
-            slot: self.slot,
-            action: Action::AskToLead(leader),
-        });
+        self.act(Action::AskToLead(leader));
     }
 
     /// Returns the lineage and term in which this node believes that it leads.
@@ -248,10 +254,7 @@ impl Overview {
             return;
         }
         warn!(group = %self.config.group_id().short(), "recovering without the majority");
-        self.inbox.notify(Command::Action {
-            slot: self.slot,
-            action: Action::Recover,
-        });
+        self.act(Action::Recover);
     }
 }
 
@@ -259,8 +262,7 @@ impl Joined {
     /// Returns the group unless it has ended. Handles can outlive their group.
     fn live(&self) -> Option<Arc<dyn Any + Send + Sync>> {
         let group = self.group.upgrade()?;
-        let ended = *self.shared.upgrade()?.ended.borrow();
-        (!ended).then_some(group)
+        (!self.shared.upgrade()?.has_ended()).then_some(group)
     }
 }
 
@@ -303,17 +305,16 @@ impl Groups {
         let unopened = stored.map(|(directory, stored)| Arc::new(Unopened::new(directory, stored)));
         let inbox = Arc::<Inbox>::default();
         let slots = Arc::<AtomicU32>::default();
-        let driver = Driver::new(
+        let mut io = Io::new(
             Arc::clone(&inbox),
-            links,
-            discovery,
+            links.clone(),
+            discovery.clone(),
             config,
             departure_window,
-            Arc::clone(&slots),
             store,
-        )
-        .with_notes(unopened, notes.clone())
-        .with_warden(warden.clone());
+        );
+        (io.unopened, io.notes, io.warden) = (unopened, notes.clone(), warden.clone());
+        let driver = Driver::new(io, Arc::clone(&slots));
         links.tasks().spawn(driver.run());
         links.tasks().spawn(watch_duplicate_identity(
             discovery.start_order(),
@@ -477,10 +478,7 @@ impl Groups {
     pub fn recover_by_order(&self, group: &GroupId) -> bool {
         let joined = self.0.joined.lock();
         let running = joined.get(group).filter(|joined| joined.live().is_some());
-        running.is_some_and(|&Joined { slot, .. }| {
-            let action = Action::Recover;
-            self.0.inbox.notify(Command::Action { slot, action })
-        })
+        running.is_some_and(|joined| self.0.inbox.act(joined.slot, Action::Recover))
     }
 
     /// Returns the persistent lower bound for the fencing tokens of this node's new locks, or
@@ -526,10 +524,7 @@ impl Groups {
                         joined
                             .entry(id)
                             .and_modify(|known| known.is_observer = false);
-                        existing.inbox.notify(Command::Action {
-                            slot: existing.slot,
-                            action: Action::Vote(preference),
-                        });
+                        existing.inbox.act(existing.slot, Action::Vote(preference));
                     }
                     return Group(existing);
                 }

@@ -100,10 +100,7 @@ fn review(
     unused: &mut BTreeSet<GroupId>,
 ) {
     // A program that has both groups open, to copy one into the other, has made no mistake.
-    let mut own: BTreeSet<_> = joined
-        .iter()
-        .map(|group| *group.config.group_id())
-        .collect();
+    let mut own: BTreeSet<_> = joined.iter().map(|group| *group.id()).collect();
     own.extend(
         joined
             .iter()
@@ -126,7 +123,7 @@ fn review(
         }
     }
     for group in joined {
-        let id = group.config.group_id();
+        let id = group.id();
         let has_secret = group.config.has_secret();
         let is_trusted = |peer: &PeerId| {
             group.shared.grants().is_none_or(|grants| {

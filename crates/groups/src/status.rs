@@ -178,6 +178,12 @@ impl GroupStatus {
             .or(error.map(|problem| problem.detail.clone()))
     }
 
+    /// Returns the first problem of the given kind.
+    #[doc(hidden)]
+    pub fn problem(&self, kind: &str) -> Option<&Problem> {
+        self.problems.iter().find(|problem| problem.kind == kind)
+    }
+
     /// The members with this standing.
     pub fn of(&self, standing: Standing) -> impl Iterator<Item = &GroupMember> {
         self.members

@@ -102,16 +102,26 @@ impl<T: Place> CursorWatcher<T> {
     where
         F: Fn(T) -> bool + Send + Sync + 'static,
     {
-        let mut progress = self.progress.clone();
-        async move {
-            let reached = progress
-                .wait_for(|progress| holds(T::of(progress)))
-                .await
-                .map(|progress| T::of(&progress));
-            match reached {
-                Ok(place) => place,
-                Err(_) => core::future::pending().await,
-            }
-        }
+        wait_until(self.progress.clone(), move |progress| {
+            Some(T::of(progress)).filter(|place| holds(*place))
+        })
+    }
+}
+
+/// Resolves with the first result that `find` gives for the watched value. Stays pending if the
+/// group ends before that.
+pub(super) async fn wait_until<S, T>(
+    mut watched: watch::Receiver<S>,
+    find: impl Fn(&S) -> Option<T>,
+) -> T {
+    let mut found = None;
+    let is_found = |value: &S| {
+        found = find(value);
+        found.is_some()
+    };
+    drop(watched.wait_for(is_found).await);
+    match found {
+        Some(found) => found,
+        None => core::future::pending().await,
     }
 }

@@ -9,15 +9,15 @@ use {
         driver::blocked::Blocked,
         index::{Index, Term},
         stall::Stall,
-        watcher::{CursorWatcher, Place},
+        watcher::{CursorWatcher, Place, wait_until},
     },
     core::future::Future,
     mosaik_peers::util::PeerId,
     tokio::sync::watch,
 };
 
+/// Who leads the group, as this member sees it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Leadership {
     pub leader: Option<PeerId>,
     pub term: Term,
@@ -35,7 +35,6 @@ pub struct Progress {
     /// The end of the log, whether committed or not.
     pub(crate) log: Cursor,
     /// The last command that is committed and applied here.
-    #[doc(hidden)]
     pub committed: Index,
 }
 
@@ -180,17 +179,7 @@ impl When {
         T: Send + Sync + 'static,
         F: Fn(&Blocked) -> Option<T> + Send + Sync + 'static,
     {
-        let mut blocked = self.blocked.clone();
-        async move {
-            loop {
-                if let Some(found) = find(&blocked.borrow_and_update()) {
-                    return found;
-                }
-                if blocked.changed().await.is_err() {
-                    return core::future::pending().await;
-                }
-            }
-        }
+        wait_until(self.blocked.clone(), find)
     }
 
     /// Watches the end of this member's log. Entries there may be replaced until they are
@@ -208,29 +197,18 @@ impl When {
     where
         F: Fn(PeerId) -> bool + Send + Sync + 'static,
     {
-        let mut leadership = self.leadership.clone();
-        async move {
-            let found = leadership
-                .wait_for(|state| state.leader.is_some_and(&holds))
-                .await
-                .map(|state| state.leader);
-            match found {
-                Ok(Some(leader)) => leader,
-                _ => core::future::pending().await,
-            }
-        }
+        wait_until(self.leadership.clone(), move |state| {
+            state.leader.filter(|leader| holds(*leader))
+        })
     }
 
     fn until<F>(&self, holds: F) -> impl Future<Output = ()> + Send + Sync + 'static + use<F>
     where
         F: Fn(&Leadership) -> bool + Send + Sync + 'static,
     {
-        let mut leadership = self.leadership.clone();
-        async move {
-            if leadership.wait_for(|state| holds(state)).await.is_err() {
-                core::future::pending::<()>().await;
-            }
-        }
+        wait_until(self.leadership.clone(), move |state| {
+            holds(state).then_some(())
+        })
     }
 }
 

@@ -396,9 +396,7 @@ impl<M: StateMachine> Runner<M> {
     fn publish(&mut self) {
         let committed = self.replica().committed().index();
         let has_changed = self.applier.shared.progress.send_if_modified(|shown| {
-            let changed = shown.committed != committed;
-            shown.committed = committed;
-            changed
+            std::mem::replace(&mut shown.committed, committed) != committed
         });
         if has_changed
             && let Some(carrier) = &self.applier.carrier

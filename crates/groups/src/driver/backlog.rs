@@ -14,7 +14,7 @@ use {
         run::Driver,
         timers::Timer,
     },
-    crate::{WAKING, keeping::HostingMode},
+    crate::WAKING,
     core::time::Duration,
     mosaik_primitives::time::Instant,
     mosaik_protocol::consensus::PeerKey,
@@ -58,7 +58,7 @@ impl Backlog {
 
 impl Member {
     fn reaches_leader(&self, io: &Io) -> bool {
-        let leader = self.shared.leadership.borrow().leader;
+        let leader = self.shared.leader();
         leader.is_some_and(|leader| {
             leader == io.local() || self.membership.up(&peer_key(&leader)).is_some()
         })
@@ -66,12 +66,10 @@ impl Member {
 
     /// Returns whether events can wait, because no caller depends on this group at the moment.
     fn is_idle(&self) -> bool {
-        self.shared.kept.is_some()
-            && !matches!(self.config.hosting_mode, HostingMode::Registry(_))
-            && {
-                let status = self.shared.status.lock();
-                status.quiet || status.leader.is_none()
-            }
+        self.shared.kept.is_some() && !self.config.is_registry() && {
+            let status = self.shared.status.lock();
+            status.quiet || status.leader.is_none()
+        }
     }
 
     fn is_waking(&self, since: Instant, io: &Io) -> bool {

@@ -281,6 +281,11 @@ impl Inbox {
         true
     }
 
+    /// Queues an action for the group in `slot`. Returns `false` if the driver has ended.
+    pub(crate) fn act(&self, slot: Slot, action: Action) -> bool {
+        self.notify(Command::Action { slot, action })
+    }
+
     /// Queues an application request, or returns it if it is rejected.
     pub(crate) fn ask(
         &self,

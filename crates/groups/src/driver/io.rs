@@ -2,7 +2,7 @@
 
 use {
     super::{
-        inbox::{Action, Command, Inbox, Slot},
+        inbox::{Action, Inbox, Slot},
         log::throttle::Throttle,
         membership::{holders::Holders, peers::Peers},
         timers::{Timer, Timers},
@@ -10,7 +10,7 @@ use {
     crate::{
         Config, Warden,
         founding::{directories::OwnNotes, settings::Unopened},
-        store::Disk,
+        store::{Disk, NodeStore},
     },
     core::time::Duration,
     mosaik_peers::{
@@ -30,7 +30,7 @@ use {
 const MAX_ROUND: Duration = Duration::from_millis(50);
 
 #[derive(Debug)]
-pub(super) struct Io {
+pub(crate) struct Io {
     /// The time at which the current iteration of the driver's loop began.
     pub(super) now: Instant,
     origin: tokio::time::Instant,
@@ -38,7 +38,7 @@ pub(super) struct Io {
     pub(super) links: Links,
     pub(super) discovery: Discovery,
     pub(super) config: Config,
-    departure_window: Duration,
+    pub(super) departure_window: Duration,
     pub(super) timers: Timers,
     /// The times at which tickets are checked again, by [`Io::real_now`].
     pub(super) expiries: Timers,
@@ -61,10 +61,10 @@ pub(super) struct Io {
     presence: Option<(ProcessId, Presence)>,
     pub(super) holders: Holders,
     pub(super) records: Arc<crate::records::Records>,
-    pub(super) unopened: Option<Arc<Unopened>>,
-    pub(super) notes: Option<Arc<OwnNotes>>,
+    pub(crate) unopened: Option<Arc<Unopened>>,
+    pub(crate) notes: Option<Arc<OwnNotes>>,
     /// If set, all groups are guarded.
-    pub(super) warden: Option<Arc<dyn Warden>>,
+    pub(crate) warden: Option<Arc<dyn Warden>>,
     /// The incarnation with which the last guarded member started.
     pub(super) incarnation: u64,
     /// The groups whose request for a permit the warden has yet to answer.
@@ -74,13 +74,13 @@ pub(super) struct Io {
 }
 
 impl Io {
-    pub(super) fn new(
+    pub(crate) fn new(
         inbox: Arc<Inbox>,
         links: Links,
         discovery: Discovery,
         config: Config,
         departure_window: Duration,
-        disk: Option<Disk>,
+        store: Option<NodeStore>,
     ) -> Self {
         let peers = Peers::new(Arc::clone(&inbox), links.clone(), discovery.clone());
         Self {
@@ -96,7 +96,7 @@ impl Io {
             discounted: Duration::ZERO,
             peers,
             throttle: Throttle::default(),
-            disk,
+            disk: store.map(Disk::new),
             shortage: None,
             space_timer: None,
             flush_timer: None,
@@ -167,10 +167,6 @@ impl Io {
         self.discounted += excess;
     }
 
-    pub(super) const fn departure_window(&self) -> Duration {
-        self.departure_window
-    }
-
     pub(super) fn list(&self, group: Digest, observes: bool) {
         self.discovery
             .update_local(|entry| entry.add_groups(group).observing(&group, observes));
@@ -183,8 +179,7 @@ impl Io {
 
     /// Queues a command that closes the bond with `peer` once the driver's current work is done.
     pub(super) fn close_bond(&self, slot: Slot, peer: PeerId, code: u32) {
-        let action = Action::CloseBond { peer, code };
-        self.inbox.notify(Command::Action { slot, action });
+        self.inbox.act(slot, Action::CloseBond { peer, code });
     }
 
     /// Spawns blocking disk work. Network shutdown waits for it.

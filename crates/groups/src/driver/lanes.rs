@@ -254,15 +254,15 @@ impl Driver {
 
     fn on_frame(&mut self, peer: PeerId, frame: Frame) -> Result<(), &'static str> {
         match frame {
-            Frame::Core { slot, message } => match self.member_at(slot)? {
-                Some((member, io)) => member.on_message(peer, message, io),
-                None => Ok(()),
-            },
+            Frame::Core { slot, message } => {
+                if let Some((member, io)) = self.member_at(slot)? {
+                    member.on_message(peer, message, io)?;
+                }
+            }
             Frame::Sync { slot, message } => {
                 if let Some((member, io)) = self.member_at(slot)? {
                     member.on_sync(peer, message, io);
                 }
-                Ok(())
             }
             Frame::Hello(hello) => {
                 let slot = self.by_id.get(&hello.group).copied();
@@ -277,7 +277,6 @@ impl Driver {
                         },
                     ),
                 }
-                Ok(())
             }
             Frame::Refused { group, nonce, code } => {
                 if let Some(slot) = self.by_id.get(&group).copied()
@@ -285,33 +284,24 @@ impl Driver {
                 {
                     member.on_refused(peer, nonce, code, io);
                 }
-                Ok(())
             }
-            Frame::Probe(probe) => {
-                self.on_probe(peer, &probe);
-                Ok(())
-            }
+            Frame::Probe(probe) => self.on_probe(peer, &probe),
             Frame::Lead { slot } => {
                 if let Some((member, io)) = self.member_at(slot)? {
                     member.on_lead(peer, io);
                 }
-                Ok(())
             }
             Frame::Bye { slot, code } => {
                 if let Some((member, io)) = self.member_at(slot)? {
                     member.on_bye(peer, code, io);
                 }
-                Ok(())
             }
-            Frame::Delayed => {
-                self.on_delayed(peer);
-                Ok(())
-            }
+            Frame::Delayed => self.on_delayed(peer),
             Frame::Unknown(kind) => {
                 trace!(peer = %peer.fmt_short(), kind, "ignored a frame of an unknown kind");
-                Ok(())
             }
         }
+        Ok(())
     }
 
     /// Returns the member of the group in `slot`, or `None` if that group has ended. Fails if no

@@ -55,7 +55,7 @@ impl Member {
             && status.membership.is_voter(&status.me)
             && status.membership.voters().len() <= 2;
         let windows = if is_needed { HAND_OVER_WINDOWS } else { 1 };
-        let until = io.now + io.departure_window() * windows;
+        let until = io.now + io.departure_window * windows;
         let leaving = self.leaving.insert(Leaving {
             timer: None,
             keeps_membership,
@@ -94,21 +94,17 @@ impl Member {
 
     /// Ends the group on this node and resolves all pending requests.
     pub(super) fn end(mut self, end_reason: &EndReason, io: &mut Io) {
-        let disposal = match end_reason {
-            EndReason::Left => self.disposal(io),
-            EndReason::Halted(_) => Disposal::Keep,
+        let (disposal, code, why) = match end_reason {
+            EndReason::Left => (self.disposal(io), reasons::GroupNotFound::REASON.code, None),
+            EndReason::Halted(why) => (Disposal::Keep, Cancelled::REASON.code, Some(why.clone())),
         };
-        if let EndReason::Halted(why) = end_reason {
+        if let Some(why) = &why {
             // Set the reason before waking callers, whose errors include it.
             self.shared.status.lock().halted = Some(why.clone());
         }
         self.requests.fail_batch(&*self.machine);
         drop(self.log.compaction.thaw());
         self.handle(Input::StorageFailed, io);
-        let code = match end_reason {
-            EndReason::Left => reasons::GroupNotFound::REASON.code,
-            EndReason::Halted(_) => Cancelled::REASON.code,
-        };
         let leaving = self.leaving.get_or_insert_default();
         io.timers
             .set(Timer::Leave(self.slot), &mut leaving.timer, None);
@@ -118,10 +114,6 @@ impl Member {
         io.unlist(*self.config.group_id());
         self.requests.fail_proposed(&*self.machine);
         self.shared.metrics.active.decrement(1.0);
-        let why = match end_reason {
-            EndReason::Left => None,
-            EndReason::Halted(why) => Some(why.clone()),
-        };
         self.emit_events();
         self.shared.end(why);
         if disposal != Disposal::Keep {

@@ -18,7 +18,7 @@ use {
     mosaik_peers::util::PeerId,
     mosaik_primitives::time::Instant,
     mosaik_protocol::{
-        consensus::{self, Body, Core, Input, Outputs, Restored, StartError},
+        consensus::{self, Body, Core, Input, Outputs, Restored},
         founding::Bar,
     },
     std::{collections::VecDeque, sync::Arc},
@@ -26,11 +26,6 @@ use {
 
 /// How often the consensus core of an active group is told the wall-clock time.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
-
-pub(super) struct NotStarted {
-    pub(super) join: Box<Join>,
-    pub(super) error: StartError,
-}
 
 pub(super) struct Member {
     pub(super) slot: Slot,
@@ -69,7 +64,7 @@ impl Member {
         mut join: Box<Join>,
         (store, restored, chunks): (Store, Restored, u32),
         io: &mut Io,
-    ) -> Result<Self, NotStarted> {
+    ) -> Result<Self, (Box<Join>, Halted)> {
         let commands = restored.snapshot.as_ref().map(|meta| meta.commands);
         join.core.guarded = io.warden.is_some();
         match &store {
@@ -96,18 +91,13 @@ impl Member {
         let mut config = join.core.clone();
         // Servers with credentials ignore a client that asks to vote. A client with an old log
         // would ask, so make it an observer.
-        if join
-            .shared
-            .grants()
-            .is_some_and(|grants| grants.access.enforces())
-            && !join.shared.is_keeper()
-        {
+        if join.shared.enforces_grants() && !join.shared.is_keeper() {
             config.preference = consensus::Preference::Observer;
         }
         let preference = config.preference;
         let mut core = match new_core(config, restored, io.now, &mut outputs) {
             Ok(core) => core,
-            Err(error) => return Err(NotStarted { join, error }),
+            Err(error) => return Err((join, Halted::Other(error.to_string().into()))),
         };
         core.handle(io.now, Input::Barred(Some(Bar::Refused)), &mut outputs);
         if let Some(kept) = &join.shared.kept {

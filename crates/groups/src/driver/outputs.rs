@@ -174,7 +174,7 @@ impl Member {
 
     fn count_leader(&self, leader: Option<PeerId>, local: PeerId) {
         let metrics = &self.shared.metrics;
-        let before = self.shared.leadership.borrow().leader;
+        let before = self.shared.leader();
         if leader.is_some() && leader != before {
             metrics.leader_changes.increment(1);
         }

@@ -47,12 +47,7 @@ impl Shared {
             .stall
             .as_ref()
             .is_some_and(|stall| stall.restore_conflict.is_some());
-        is_split
-            || self.has_diverged()
-            || status
-                .problems
-                .iter()
-                .any(|problem| problem.kind == problem_kind::FORKED_GROUP)
+        is_split || self.has_diverged() || status.problem(problem_kind::FORKED_GROUP).is_some()
     }
 
     /// Withdraws the problem of this kind, if there is one.

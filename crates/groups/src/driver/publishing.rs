@@ -4,7 +4,6 @@ use {
     super::{io::Io, member::Member, membership::holders::holds_state},
     crate::{
         cursor::Cursor,
-        keeping::HostingMode,
         status::{self, GroupStatus},
         when::Leadership,
     },
@@ -87,11 +86,9 @@ impl Member {
             };
             std::mem::replace(shown, next) != next
         });
-        self.shared.progress.send_if_modified(|shown| {
-            let changed = shown.log != log;
-            shown.log = log;
-            changed
-        });
+        self.shared
+            .progress
+            .send_if_modified(|shown| std::mem::replace(&mut shown.log, log) != log);
         self.emit_events();
     }
 
@@ -104,8 +101,7 @@ impl Member {
         };
         let (group, voters) = (self.config.group_id(), status.membership.voters().len());
         // Under keepers, only the registry warns, so that a keeper that is down is reported once.
-        let should_warn = self.shared.kept.is_none()
-            || matches!(self.config.hosting_mode, HostingMode::Registry(_));
+        let should_warn = self.shared.kept.is_none() || self.config.is_registry();
         if should_warn && before.is_some_and(|before| losses < before) {
             warn!(
                 ?group,

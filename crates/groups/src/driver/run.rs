@@ -7,23 +7,18 @@ use {
         inbox::{Action, Command, Inbox, Propose, Slot},
         io::Io,
         lanes,
-        member::{EndReason, Member, NotStarted},
+        member::{EndReason, Member},
         membership::catalog::SeenVersions,
         setup::{Join, Machine},
         timers::Timer,
     },
     crate::{
-        Config, WAKING,
+        WAKING,
         error::Halted,
-        founding::{directories::OwnNotes, settings::Unopened},
-        keeping::HostingMode,
         store::{self, Disk, Done, Opened, Store},
     },
     core::time::Duration,
-    mosaik_peers::{
-        discovery::{Catalog, Discovery, SharedKey},
-        transport::links::Links,
-    },
+    mosaik_peers::discovery::{Catalog, SharedKey},
     mosaik_primitives::{Digest, time::Instant},
     mosaik_protocol::consensus::{NotDone, Outcome, ReadOutcome, Restored},
     mosaik_storage::{DiskStore, StoreError},
@@ -100,40 +95,15 @@ impl Drop for CloseInbox {
 }
 
 impl Driver {
-    pub(crate) fn with_notes(
-        mut self,
-        unopened: Option<Arc<Unopened>>,
-        notes: Option<Arc<OwnNotes>>,
-    ) -> Self {
-        (self.io.unopened, self.io.notes) = (unopened, notes);
-        self
-    }
-
-    pub(crate) fn new(
-        inbox: Arc<Inbox>,
-        links: &Links,
-        discovery: &Discovery,
-        config: Config,
-        departure_window: Duration,
-        slots: Arc<AtomicU32>,
-        store: Option<store::NodeStore>,
-    ) -> Self {
-        let io = Io::new(
-            inbox,
-            links.clone(),
-            discovery.clone(),
-            config,
-            departure_window,
-            store.map(Disk::new),
-        );
+    pub(crate) fn new(io: Io, slots: Arc<AtomicU32>) -> Self {
         lanes::serve(
-            links,
+            &io.links,
             &io.inbox,
             &io.peers.lane_ids(),
             io.config.handshake_timeout,
         );
         Self {
-            catalog: discovery.catalog_watch(),
+            catalog: io.discovery.catalog_watch(),
             io,
             members: HashMap::new(),
             registry: None,
@@ -150,11 +120,6 @@ impl Driver {
             next_hold: None,
             duplicate_identity: None,
         }
-    }
-
-    pub(crate) fn with_warden(mut self, warden: Option<Arc<dyn crate::Warden>>) -> Self {
-        self.io.warden = warden;
-        self
     }
 
     /// Runs until the network closes.
@@ -500,16 +465,12 @@ impl Driver {
         let shared_key = self.duplicate_identity.clone().map(Halted::SharedKey);
         let started = match shared_key.or_else(|| join.objection.clone()) {
             Some(why) => Err((join, why)),
-            None => {
-                Member::start(join, from, &mut self.io).map_err(|NotStarted { join, error }| {
-                    (join, Halted::Other(error.to_string().into()))
-                })
-            }
+            None => Member::start(join, from, &mut self.io),
         };
         match started {
             Ok(mut member) => {
                 member.on_shortage(&self.io);
-                if matches!(member.config.hosting_mode, HostingMode::Registry(_)) {
+                if member.config.is_registry() {
                     self.registry = Some(id);
                 }
                 let listed_as = self.registry.filter(|_| member.config.naming.is_unlisted);
@@ -590,14 +551,9 @@ impl Driver {
             self.with(slot, Member::copy_next);
             self.finish_round();
         }
-        let Io {
-            throttle,
-            timers,
-            now,
-            ..
-        } = &mut self.io;
-        let due = throttle.wake_at(*now);
-        timers.set(Timer::Throttle, &mut throttle.timer, due);
+        let io = &mut self.io;
+        let due = io.throttle.wake_at(io.now);
+        io.timers.set(Timer::Throttle, &mut io.throttle.timer, due);
     }
 
     fn finish_round(&mut self) {

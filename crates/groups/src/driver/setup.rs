@@ -244,6 +244,21 @@ impl Shared {
         }
     }
 
+    /// Returns whether the group has ended on this node.
+    pub fn has_ended(&self) -> bool {
+        *self.ended.borrow()
+    }
+
+    /// Returns whether this member can execute commands.
+    pub fn is_online(&self) -> bool {
+        self.leadership.borrow().online
+    }
+
+    /// Returns the leader, if this member knows one.
+    pub fn leader(&self) -> Option<PeerId> {
+        self.leadership.borrow().leader
+    }
+
     /// Records in the group's status which member, if any, refuses to admit this node.
     pub(crate) fn set_refused(&self, by: Option<PeerId>, tickets: Option<TicketVersion>) {
         self.status.lock().refused_by = by;
@@ -302,7 +317,7 @@ impl Drop for SharedGuard {
     fn drop(&mut self) {
         // Close any bonds that were not shut down cleanly.
         self.0.bonds.end(&Cancelled::REASON.into());
-        if !*self.0.ended.borrow() {
+        if !self.0.has_ended() {
             self.0.end(None);
         }
     }

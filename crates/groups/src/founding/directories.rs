@@ -235,7 +235,6 @@ impl Origin {
             is_error: true,
             kind: problem_kind::SECOND_COPY.to_owned(),
             subject: subject.clone(),
-            peers: Vec::new(),
             detail: format!("{} holds a copy that was founded separately, whose content this node lacks", other.display()),
             remedy: "Start a node with that directory, so that the copies merge. If it is obsolete, move or remove it.".to_owned(),
         }))

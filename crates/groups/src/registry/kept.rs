@@ -4,7 +4,7 @@ use {
     super::{Groups, Overview},
     crate::{
         Hold,
-        driver::{Action, Command},
+        driver::Action,
         peer_policy::{Intent, PeerPolicy},
     },
     core::{sync::atomic::Ordering, time::Duration},
@@ -19,13 +19,6 @@ use {
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Overview {
-    fn act(&self, action: Action) {
-        self.inbox.notify(Command::Action {
-            slot: self.slot,
-            action,
-        });
-    }
-
     /// Tells the core of a group under keepers what the registry says, if that has changed.
     pub fn keep(
         &self,
@@ -90,7 +83,7 @@ impl Overview {
     pub async fn compact(&self) {
         let upto = self.shared.status.lock().commit_index;
         while self.shared.status.lock().base_index < upto
-            && !*self.shared.ended.borrow()
+            && !self.shared.has_ended()
             && !self.shared.is_dormant()
         {
             self.act(Action::Compact(upto));

@@ -6,7 +6,7 @@ use {
             config::Durability,
             context::ApplyContext,
             cursor::Cursor,
-            driver::{Action, Command},
+            driver::Action,
             error::Halted,
             event::Event,
             index::Index,
@@ -152,12 +152,7 @@ impl<M: StateMachine> Replica<M> {
             return Ok(());
         };
         let is_torn = self.is_torn();
-        let Self {
-            parts,
-            provider,
-            catching_up,
-            ..
-        } = self;
+        let (provider, parts) = (&mut self.provider, &mut self.parts);
         guarded("state synchronisation", || {
             // Never serve a partially updated or wrong state.
             let answer = if is_torn || parts.outlet.shared.has_diverged() {
@@ -165,7 +160,7 @@ impl<M: StateMachine> Replica<M> {
             } else {
                 provider.receive(message, peer, parts)
             };
-            if let (Err(message), Some(catching_up)) = (answer, catching_up)
+            if let (Err(message), Some(catching_up)) = (answer, &mut self.catching_up)
                 && SyncContext::<M::StateSync>::bonds(parts).is_writer(&peer)
             {
                 catching_up.session.receive(message, peer, parts);
@@ -177,19 +172,14 @@ impl<M: StateMachine> Replica<M> {
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Result<Option<CaughtUp>, Halted> {
         self.poll_audit(cx);
         let is_torn = self.is_torn();
-        let Self {
-            parts,
-            provider,
-            catching_up,
-            ..
-        } = self;
+        let (provider, parts) = (&mut self.provider, &mut self.parts);
         let reached = guarded("state synchronisation", || {
             if !is_torn {
                 // Ignore the result. `Ready` only means that the provider has no work at the
                 // moment.
                 let _: Poll<()> = provider.poll(cx, parts);
             }
-            match catching_up {
+            match &mut self.catching_up {
                 Some(catching_up) => catching_up.session.poll(cx, parts),
                 None => Poll::Pending,
             }
@@ -230,12 +220,9 @@ impl<M: StateMachine> Replica<M> {
         warn!(peer = %peer.fmt_short(), what, "peer violated the protocol");
         outlet.shared.metrics.violations.increment(1);
         outlet.shared.notify(Event::Violation { peer, what });
-        outlet.inbox.notify(Command::Action {
-            slot: outlet.slot,
-            action: Action::CloseBond {
-                peer,
-                code: ProtocolViolation::REASON.code,
-            },
-        });
+        let code = ProtocolViolation::REASON.code;
+        outlet
+            .inbox
+            .act(outlet.slot, Action::CloseBond { peer, code });
     }
 }

@@ -2,10 +2,7 @@
 
 use {
     super::{digests::Statement, parts::Outlet},
-    crate::{
-        driver::{Action, Command},
-        index::Index,
-    },
+    crate::{driver::Action, index::Index},
     core::sync::atomic::Ordering,
     mosaik_peers::util::{
         PeerId,
@@ -27,10 +24,7 @@ fn set_outvoted(outlet: &Outlet, is_outvoted: bool) {
         && is_outvoted
     {
         // This wakes an idle leader's driver, which repeats the transfer if necessary.
-        outlet.inbox.notify(Command::Action {
-            slot: outlet.slot,
-            action: Action::Transfer(None),
-        });
+        outlet.inbox.act(outlet.slot, Action::Transfer(None));
     }
 }
 

@@ -264,12 +264,7 @@ impl<M: StateMachine> Replica<M> {
                     }
                     log.truncate(index.into());
                 }
-                let Committed {
-                    command,
-                    term,
-                    time,
-                } = committed;
-                last = log.append_at(command.clone(), *term, *time);
+                last = log.append_at(committed.command.clone(), committed.term, committed.time);
                 if last != index {
                     return Err(last);
                 }
@@ -351,9 +346,7 @@ impl<M: StateMachine> Replica<M> {
         if self.committed().is_zero() && !was_torn {
             return Ok(());
         }
-        let applying = &self.parts.applying;
-        let (network, group) = (*applying.network_id(), *applying.group_id());
-        self.parts.applying = Applying::new(network, group, Cursor::zero());
+        self.parts.applying.reset_to(Cursor::zero());
         let (machine, log) = (&mut self.parts.machine, &mut *self.parts.log);
         let initial = &self.initial;
         let started = guarded("state machine", || {

@@ -145,7 +145,7 @@ impl<M: StateMachine> SyncContext<M::StateSync> for Parts<M> {
 
 impl<M: StateMachine> SyncProviderContext<M::StateSync> for Parts<M> {
     fn leader(&self) -> Option<PeerId> {
-        self.outlet.shared.leadership.borrow().leader
+        self.outlet.shared.leader()
     }
 
     fn feed_command(&mut self, command: M::Command) -> Result<(), M::Command> {
@@ -173,10 +173,8 @@ impl<M: StateMachine> SyncSessionContext<M::StateSync> for Parts<M> {
     }
 
     fn set_committed(&mut self, position: Cursor) {
-        let network = *self.applying.network_id();
-        let group = *self.applying.group_id();
         self.touched = true;
-        self.applying = Applying::new(network, group, position);
+        self.applying.reset_to(position);
     }
 
     fn fail(&mut self, why: String) {

@@ -3,7 +3,6 @@
 use {
     super::{
         super::{
-            context::{ApplyContext, Applying},
             cursor::Cursor,
             error::Halted,
             index::Index,
@@ -222,11 +221,7 @@ impl<M: StateMachine> Replica<M> {
                        implement `StateMachine::restore`";
             return Err(Halted::Storage(why.into()));
         }
-        let (network, group) = {
-            let applying = &self.parts.applying;
-            (*applying.network_id(), *applying.group_id())
-        };
-        self.parts.applying = Applying::new(network, group, position);
+        self.parts.applying.reset_to(position);
         self.notify_provider()
     }
 

@@ -99,12 +99,7 @@ impl Disk {
         let mut batches = log.batches(writes).into_iter().peekable();
         while let Some(batch) = batches.next() {
             let token = batches.peek().is_none().then_some(token);
-            let waiting = Waiting {
-                group: log.group,
-                purpose: Purpose::Step(token),
-                since: now,
-            };
-            self.submit(batch, waiting);
+            self.submit(batch, Purpose::Step(token), now);
         }
     }
 
@@ -118,12 +113,7 @@ impl Disk {
         now: Instant,
     ) {
         let batch = installation(log.group, meta, chunks);
-        let waiting = Waiting {
-            group: log.group,
-            purpose: Purpose::Install(attempt),
-            since: now,
-        };
-        self.submit(batch, waiting);
+        self.submit(batch, Purpose::Install(attempt), now);
     }
 
     /// Returns whether the group's log or snapshot is being written, so a read could be outdated.
@@ -146,16 +136,15 @@ impl Disk {
     }
 
     pub(crate) fn remove(&mut self, group: Digest, now: Instant) {
-        let batch = WriteBatch::new(group).remove();
-        let waiting = Waiting {
-            group,
-            purpose: Purpose::Step(None),
-            since: now,
-        };
-        self.submit(batch, waiting);
+        self.submit(WriteBatch::new(group).remove(), Purpose::Step(None), now);
     }
 
-    fn submit(&mut self, batch: WriteBatch, waiting: Waiting) {
+    fn submit(&mut self, batch: WriteBatch, purpose: Purpose, since: Instant) {
+        let waiting = Waiting {
+            group: batch.group,
+            purpose,
+            since,
+        };
         self.queued.push_back((batch, waiting));
     }
 

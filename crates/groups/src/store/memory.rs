@@ -13,7 +13,7 @@ pub(crate) struct MemoryLog {
 }
 
 impl MemoryLog {
-    pub(super) fn write(&mut self, write: Write) {
+    pub(crate) fn write(&mut self, write: Write) {
         match write {
             Write::Append(entries) => {
                 for entry in entries {
@@ -45,7 +45,7 @@ impl MemoryLog {
     }
 
     /// Reads `from..=upto`, limited to `max_bytes`. The first entry is exempt from the limit.
-    pub(super) fn read(&self, from: LogIndex, upto: LogIndex, max_bytes: usize) -> Vec<Entry> {
+    pub(crate) fn read(&self, from: LogIndex, upto: LogIndex, max_bytes: usize) -> Vec<Entry> {
         let Some(start) = from.0.checked_sub(self.base.0 + 1) else {
             return Vec::new();
         };

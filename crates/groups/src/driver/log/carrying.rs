@@ -97,7 +97,7 @@ impl Member {
         let mut stored = None;
         match (&self.log.store, &io.disk) {
             _ if resubmit.upto <= status.committed => {}
-            (Store::Memory(log), _) => handover.uncommitted = log.fetch(tail.0, tail.1, usize::MAX),
+            (Store::Memory(log), _) => handover.uncommitted = log.read(tail.0, tail.1, usize::MAX),
             (Store::Disk(log), Some(disk)) => stored = Some((disk.reader(), log.group())),
             (Store::Disk(_), None) => unreachable!("a durable member requires a disk store"),
         }

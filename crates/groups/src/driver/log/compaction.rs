@@ -191,10 +191,6 @@ fn growth_to_save(bytes: u64) -> u64 {
 }
 
 impl Member {
-    const fn is_on_disk(&self) -> bool {
-        matches!(self.log.store, Store::Disk(_))
-    }
-
     /// Starts or advances compaction. Called at the end of each iteration of the driver's loop.
     pub(crate) fn maybe_compact(&mut self, io: &mut Io) {
         match self.log.compaction.stage {
@@ -280,7 +276,7 @@ impl Member {
         let meta = Box::new(meta);
         if self.log.compaction.base < self.log.compaction.purge_upto {
             let upto = meta.last.index;
-            return if self.is_on_disk() {
+            return if self.log.is_durable() {
                 self.save(Stored::Own { meta, safe }, io);
             } else {
                 self.snapshot_taken(*meta, upto, io);
@@ -294,7 +290,7 @@ impl Member {
         let Some(point) = point else {
             return;
         };
-        if !self.is_on_disk() {
+        if !self.log.is_durable() {
             self.snapshot_taken(*meta, point.index, io);
         } else if self.log.compaction.cannot_save {
             // The state cannot be saved, so keep the whole log on disk to replay after a restart.
@@ -496,7 +492,7 @@ impl Member {
         };
         if !reached || !self.core.wants_snapshot(position) {
             self.handle(Input::SnapshotFailed(position), io);
-        } else if !self.is_on_disk() {
+        } else if !self.log.is_durable() {
             self.resume_from(&meta, io);
         } else {
             self.log.compaction.reached = Some(meta);

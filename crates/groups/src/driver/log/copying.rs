@@ -6,12 +6,9 @@
 
 use {
     super::throttle::QueuePosition,
-    crate::{
-        driver::{
-            io::{Io, peer_key},
-            member::Member,
-        },
-        keeping::HostingMode,
+    crate::driver::{
+        io::{Io, peer_key},
+        member::Member,
     },
     bytes::Bytes,
     core::time::Duration,
@@ -68,7 +65,7 @@ impl Member {
     /// Returns whether this is a server's member, whose copying is throttled. The registry is
     /// exempt, because a new server can do nothing without it.
     fn is_throttled(&self) -> bool {
-        self.shared.is_keeper() && !matches!(self.config.hosting_mode, HostingMode::Registry(_))
+        self.shared.is_keeper() && !self.config.is_registry()
     }
 
     fn is_copying_to(&self, peer: &PeerKey) -> bool {

@@ -54,10 +54,9 @@ impl Marks {
             bytes: 0,
         };
         Self {
-            samples: VecDeque::new(),
             last,
             asked: last,
-            soon: false,
+            ..Self::default()
         }
     }
 

@@ -150,7 +150,9 @@ impl Member {
     pub(super) fn persist(&mut self, token: Token, writes: Vec<Write>, io: &mut Io) {
         match (&mut self.log.store, &mut io.disk) {
             (Store::Memory(log), _) => {
-                log.persist(writes);
+                for write in writes {
+                    log.write(write);
+                }
                 self.log.confirm = self.log.confirm.max(Some(token));
             }
             (Store::Disk(log), Some(disk)) => disk.persist(log, token, writes, io.now),
@@ -177,7 +179,7 @@ impl Member {
         let from = range.0;
         match (&self.log.store, &io.disk) {
             (Store::Memory(log), _) => {
-                let entries = log.fetch(from, range.1, max_bytes);
+                let entries = log.read(from, range.1, max_bytes);
                 self.inputs.push_back(Input::Fetched { from, entries });
             }
             (Store::Disk(log), Some(disk)) => {

@@ -43,7 +43,7 @@ struct Paced {
 }
 
 /// A token bucket that limits how fast non-voters catch up, by delaying their acknowledgements.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Pacing {
     peers: BTreeMap<PeerKey, Paced>,
     /// The token bucket's balance: how many bytes of entries may be acknowledged now. Can be
@@ -56,13 +56,10 @@ pub(crate) struct Pacing {
 }
 
 impl Pacing {
-    pub(crate) const fn new(now: Instant) -> Self {
+    pub(crate) fn new(now: Instant) -> Self {
         Self {
-            peers: BTreeMap::new(),
-            allowed: 0.0,
             refilled: now,
-            last_commit: None,
-            timer: None,
+            ..Self::default()
         }
     }
 

@@ -10,8 +10,7 @@
 use {
     crate::{
         driver::{io::Io, member::Member, run::Driver, timers::Timer},
-        keeping::HostingMode,
-        store::{Disk, Store},
+        store::Disk,
     },
     core::time::Duration,
     mosaik_protocol::consensus::{Body, Message, RoleName},
@@ -65,9 +64,7 @@ impl Driver {
 
 impl Member {
     pub(crate) fn on_shortage(&mut self, io: &Io) {
-        self.log.low_space = io
-            .shortage
-            .filter(|_| matches!(self.log.store, Store::Disk(_)));
+        self.log.low_space = io.shortage.filter(|_| self.log.is_durable());
         self.log.lacks_snapshot &= self.log.low_space.is_some();
         self.review_fitness(&self.core.status(), io.now);
         self.publish_stall(io);
@@ -85,7 +82,7 @@ impl Member {
 
     /// Returns whether this member refuses commands for lack of space.
     pub(crate) fn refuses_commands(&self) -> bool {
-        let is_registry = matches!(self.config.hosting_mode, HostingMode::Registry(_));
+        let is_registry = self.config.is_registry();
         self.log
             .low_space
             .is_some_and(|shortage| shortage.is_blocked || !is_registry)

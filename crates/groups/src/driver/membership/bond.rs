@@ -120,13 +120,8 @@ struct Control {
 
 impl BondControl for Control {
     fn close(&self, reason: ApplicationClose) {
-        self.inbox.notify(Command::Action {
-            slot: self.slot,
-            action: Action::CloseBond {
-                peer: self.peer,
-                code: code_of(&reason),
-            },
-        });
+        let (peer, code) = (self.peer, code_of(&reason));
+        self.inbox.act(self.slot, Action::CloseBond { peer, code });
     }
 
     fn rtt(&self) -> Option<Duration> {

@@ -152,11 +152,7 @@ impl Member {
         // Servers with credentials accept no other node's copy. If they waited for one, any node
         // could block the name.
         if let Some(kept) = &self.shared.kept
-            && (kept.keeping.lock().founding != Founding::Open
-                || kept
-                    .grants
-                    .as_ref()
-                    .is_some_and(|grants| grants.access.enforces()))
+            && (kept.keeping.lock().founding != Founding::Open || self.shared.enforces_grants())
         {
             return None;
         }
@@ -234,7 +230,6 @@ impl Member {
                 is_error: true,
                 kind: reason.kind.to_owned(),
                 subject: self.config.subject(),
-                peers: Vec::new(),
                 detail: reason.detail.clone(),
                 remedy: reason.remedy.clone(),
             })

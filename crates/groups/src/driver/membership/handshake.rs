@@ -48,12 +48,8 @@ impl Handshake {
     }
 
     /// Resets the handshake after it has failed or the streams to the peer have been replaced.
-    pub(crate) const fn reset(&mut self) {
-        *self = Self {
-            nonce: 0,
-            theirs: None,
-            heard: false,
-        };
+    pub(crate) fn reset(&mut self) {
+        *self = Self::default();
     }
 
     /// Returns our nonce and the peer's nonce (0 if unknown) to put in the next hello. If this is

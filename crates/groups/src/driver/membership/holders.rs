@@ -119,13 +119,8 @@ impl Member {
         let mut holders = io.holders_of(self.config.group_id());
         // Servers with credentials accept no other node's copy. If they waited for one, any node
         // could block the name.
-        if let Some(kept) = &self.shared.kept
-            && kept
-                .grants
-                .as_ref()
-                .is_some_and(|grants| grants.access.enforces())
-        {
-            holders.retain(|(peer, _)| kept.lists(peer));
+        if self.shared.enforces_grants() {
+            holders.retain(|(peer, _)| self.shared.lists_keeper(peer));
         }
         // A peer that refuses this node, or is refused by it, will never send a hello. The
         // `refusals` module decides whether such a peer counts.

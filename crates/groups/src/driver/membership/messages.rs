@@ -102,8 +102,7 @@ impl Member {
                 .increment((!is_granted).into());
             return is_granted;
         }
-        let bond = self.membership.bonds.get_mut(&key);
-        let Some(up) = bond.and_then(|bond| bond.up.as_mut()) else {
+        let Some(up) = self.membership.up_mut(&key) else {
             return false;
         };
         if up.state.may_write() {

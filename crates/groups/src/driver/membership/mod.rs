@@ -95,6 +95,10 @@ impl Membership {
         self.bonds.get(peer)?.up.as_ref()
     }
 
+    fn up_mut(&mut self, peer: &PeerKey) -> Option<&mut Up> {
+        self.bonds.get_mut(peer)?.up.as_mut()
+    }
+
     pub(super) fn needs_tickets(&self) -> bool {
         self.admission.needs_tickets()
     }

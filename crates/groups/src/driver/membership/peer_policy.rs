@@ -3,7 +3,6 @@
 use {
     crate::{
         driver::{io::Io, member::Member},
-        keeping::HostingMode,
         peer_policy::{Intent, Side, Verdict},
     },
     mosaik_peers::{peer::PeerEntry, transport::close::groups::GroupNotFound, util::PeerId},
@@ -37,7 +36,7 @@ impl Member {
         match self.shared.peer_policy() {
             None if self.shared.kept.is_some() => Verdict::Later,
             None => Verdict::Bond,
-            Some(peer_policy) if matches!(self.config.hosting_mode, HostingMode::Registry(_)) => {
+            Some(peer_policy) if self.config.is_registry() => {
                 peer_policy.bond_verdict_in_registry(theirs)
             }
             Some(peer_policy) => peer_policy.bond_verdict(theirs, exists),
@@ -113,11 +112,7 @@ impl Member {
         // A peer that is admitted now stays admitted when the policy changes.
         if matches!(message.body, Body::Hello(_))
             && self.is_screened(&message.from.peer)
-            && let Some(up) = self
-                .membership
-                .bonds
-                .get_mut(&message.from.peer)
-                .and_then(|bond| bond.up.as_mut())
+            && let Some(up) = self.membership.up_mut(&message.from.peer)
         {
             up.screening.has_passed = true;
         }
@@ -184,11 +179,7 @@ impl Member {
 
     /// Passes the held commands that are `allowed` to the core, and discards the others.
     pub(crate) fn release_held_commands(&mut self, key: PeerKey, allowed: Intent, io: &mut Io) {
-        let up = self
-            .membership
-            .bonds
-            .get_mut(&key)
-            .and_then(|bond| bond.up.as_mut());
+        let up = self.membership.up_mut(&key);
         for (intent, message, bytes) in
             up.map_or_default(|up| core::mem::take(&mut up.screening.held))
         {

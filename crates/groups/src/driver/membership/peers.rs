@@ -62,7 +62,7 @@ pub(crate) struct In {
     _alive: oneshot::Sender<()>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Peer {
     /// Groups that have or want a bond with the peer.
     slots: BTreeSet<Slot>,
@@ -85,24 +85,6 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
-    fn new() -> Self {
-        Self {
-            slots: BTreeSet::new(),
-            out: Out::None,
-            bulk: Out::None,
-            incoming: None,
-            bulk_incoming: None,
-            cell: None,
-            failures: 0,
-            opened_at: None,
-            retry: None,
-            stash: Vec::new(),
-            probes: BTreeSet::new(),
-            probed: (Instant::ZERO, 0),
-            delayed_at: Instant::ZERO,
-        }
-    }
-
     fn out(&mut self, kind: LaneKind) -> &mut Out {
         match kind {
             LaneKind::Main => &mut self.out,
@@ -214,7 +196,7 @@ impl Peers {
 
     /// Records that the group in `slot` uses `peer`, and opens a stream to the peer if needed.
     pub(crate) fn join(&mut self, peer: PeerId, slot: Slot) {
-        let entry = self.table.entry(peer).or_insert_with(Peer::new);
+        let entry = self.table.entry(peer).or_default();
         entry.slots.insert(slot);
         if matches!(entry.out, Out::None) {
             self.open(peer, LaneKind::Main);
@@ -298,7 +280,7 @@ impl Peers {
     }
 
     fn add_probe(&mut self, peer: PeerId, slot: Slot, answer: bool) {
-        let entry = self.table.entry(peer).or_insert_with(Peer::new);
+        let entry = self.table.entry(peer).or_default();
         entry.probes.insert((slot, answer));
         if matches!(entry.out, Out::None) {
             self.open(peer, LaneKind::Main);
@@ -429,7 +411,7 @@ impl Peers {
         incoming: (LaneId, Link, Arc<AtomicBool>, oneshot::Sender<()>),
     ) -> Change {
         let (lane, link, proven, alive) = incoming;
-        let entry = self.table.entry(link.remote_id()).or_insert_with(Peer::new);
+        let entry = self.table.entry(link.remote_id()).or_default();
         let known = entry
             .incoming
             .as_ref()

@@ -6,10 +6,7 @@
 //! accepts.
 
 use {
-    crate::{
-        driver::{io::Io, member::Member},
-        keeping::HostingMode,
-    },
+    crate::driver::{io::Io, member::Member},
     mosaik_peers::{discovery::TicketVersion, util::PeerId},
 };
 
@@ -41,15 +38,10 @@ impl Member {
         let needs_tickets = self.membership.admission.needs_tickets();
         // The registry is checked even without validators. The admission rule for keepers is not
         // part of any id, so the other keepers may have a rule that this node lacks.
-        if !needs_tickets && !matches!(self.config.hosting_mode, HostingMode::Registry(_)) {
+        if !needs_tickets && !self.config.is_registry() {
             return;
         }
-        let is_keeper = |peer| {
-            self.shared
-                .kept
-                .as_ref()
-                .is_some_and(|kept| kept.lists(peer))
-        };
+        let is_keeper = |peer| self.shared.lists_keeper(peer);
         let (refuser, tickets) = self
             .membership
             .bonds

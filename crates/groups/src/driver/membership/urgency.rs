@@ -60,8 +60,7 @@ fn is_spare(peer: PeerKey, keepers: &[PeerKey], of: impl Fn(&PeerKey) -> Option<
 
 impl Member {
     pub(super) fn note_urgency(&mut self, message: &Message, now: Instant) {
-        let bond = self.membership.bonds.get_mut(&message.from.peer);
-        if let Some(up) = bond.and_then(|bond| bond.up.as_mut()) {
+        if let Some(up) = self.membership.up_mut(&message.from.peer) {
             up.urgency.note(&message.body, now);
         }
     }

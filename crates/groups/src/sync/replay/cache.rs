@@ -143,17 +143,12 @@ impl SnapshotCache {
             return Poll::Pending;
         };
         let parts = ready!(Pin::new(&mut saving.task).poll(cx));
-        if let Some(Saving {
-            position,
-            lineage,
-            since,
-            ..
-        }) = self.saving.take()
-        {
+        if let Some(saving) = self.saving.take() {
             let parts = parts.inspect_err(|error| {
                 warn!(%error, "failed to save a snapshot for a lagging member");
             });
-            self.keep((position, lineage), parts.ok().flatten(), since);
+            let at = (saving.position, saving.lineage);
+            self.keep(at, parts.ok().flatten(), saving.since);
         }
         Poll::Ready(())
     }

@@ -90,11 +90,7 @@ impl Plan {
     pub(super) fn expire(&mut self, now: Instant) {
         let timeout = self.timeout;
         let late = |fetch: &Fetch| now.saturating_duration_since(fetch.since) >= timeout;
-        let expired: Vec<_> = self
-            .fetches
-            .extract_if(.., |_, fetch| late(fetch))
-            .collect();
-        for (first, fetch) in expired {
+        for (first, fetch) in self.fetches.extract_if(.., |_, fetch| late(fetch)) {
             self.again.insert(first, fetch.last);
             if let Some(source) = self.sources.get_mut(&fetch.peer) {
                 source.in_flight -= 1;
@@ -214,13 +210,9 @@ impl Plan {
 
     fn forget(&mut self, peer: PeerId) {
         self.sources.remove(&peer);
-        let asked = |fetch: &Fetch| fetch.peer == peer;
-        let lost: Vec<_> = self
-            .fetches
-            .extract_if(.., |_, fetch| asked(fetch))
-            .collect();
-        let lost = lost.into_iter().map(|(first, fetch)| (first, fetch.last));
-        self.again.extend(lost);
+        let lost = self.fetches.extract_if(.., |_, fetch| fetch.peer == peer);
+        self.again
+            .extend(lost.map(|(first, fetch)| (first, fetch.last)));
     }
 }
 

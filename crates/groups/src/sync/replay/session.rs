@@ -308,22 +308,15 @@ fn append<M: StateMachine>(
     }
     let mut position = driver.log().last();
     let mut to_apply = Vec::new();
-    for Committed {
-        command,
-        term,
-        time,
-    } in commands
-    {
+    for next in commands {
         let index = position.index().next();
         if index <= commit && index > applied.index() {
-            to_apply.push(Committed {
-                command: command.clone(),
-                term,
-                time,
-            });
-            position = Cursor::new(term, index);
+            to_apply.push(next.clone());
+            position = Cursor::new(next.term, index);
         }
-        driver.log_mut().append_at(command, term, time);
+        driver
+            .log_mut()
+            .append_at(next.command, next.term, next.time);
     }
     if to_apply.is_empty() {
         return;
