@@ -184,7 +184,6 @@ impl Probe for CredentialsFile {
                 is_error: false,
                 kind: kind.to_owned(),
                 subject,
-                peers: Vec::new(),
                 detail,
                 remedy: remedy.to_owned(),
             }));

@@ -99,12 +99,7 @@ pub struct Network {
 struct Running {
     runtime: Handle,
     links: Links,
-    relays: Relays,
     tasks: Tasks,
-    discovery: Discovery,
-    streams: Streams,
-    functions: Functions,
-    groups: Groups,
     subsystems: Arc<Subsystems>,
     _inspection: Option<inspect::remote::Served>,
     keeper: Option<Arc<Keeper>>,
@@ -278,7 +273,7 @@ impl Network {
             name: config.name.clone(),
             network,
             started: Instant::now(),
-            relays: relays.clone(),
+            relays,
             discovery: discovery.clone(),
             streams: streams.clone(),
             functions: functions.clone(),
@@ -292,12 +287,7 @@ impl Network {
         let running = Running {
             runtime: Handle::current(),
             links,
-            relays,
             tasks,
-            discovery: discovery.clone(),
-            streams: streams.clone(),
-            functions: functions.clone(),
-            groups: groups.clone(),
             _inspection: inspect::remote::serve(&subsystems, &config.inspectors.0),
             subsystems,
             keeper,
@@ -371,7 +361,9 @@ impl Network {
     /// Returns the node's addresses and relay, and the path and round-trip time to each peer.
     pub fn status(&self) -> NetworkStatus {
         match &self.running {
-            Some(running) => NetworkStatus::of(&running.links, &running.relays, &self.discovery),
+            Some(running) => {
+                NetworkStatus::of(&running.links, &running.subsystems.relays, &self.discovery)
+            }
             None => NetworkStatus::default(),
         }
     }
@@ -450,7 +442,8 @@ impl Network {
         match &self.running {
             Some(running) => {
                 let token = relay::token(token).map_err(RelayTokenError::Invalid)?;
-                running.relays.show(&running.links, &token).await?;
+                let relays = &running.subsystems.relays;
+                relays.show(&running.links, &token).await?;
                 self.inherited.set_relay_token(token);
                 Ok(())
             }
@@ -534,23 +527,24 @@ impl Network {
 impl Running {
     /// Shuts everything down and returns the addresses that iroh is about to release.
     async fn close(&self) -> Vec<SocketAddr> {
+        let node = &self.subsystems;
         // Calls finish first, because they may use streams and groups.
-        self.functions.close().await;
+        node.functions.close().await;
         // Deliver the remaining stream items while we announce our departure. The two can overlap
         // because the announcement does not end existing subscriptions. It does stop consumers from
         // finding this node, so first wait until the expected consumers have subscribed.
-        let drain = self.streams.close();
+        let drain = node.streams.close();
         let leave = async {
-            self.streams.opened().await;
+            node.streams.opened().await;
             self.tasks.finish_cleanups().await;
-            self.groups.close().await;
-            self.discovery.leave().await;
+            node.groups.close().await;
+            node.discovery.leave().await;
             // This comes last because calls keep arriving until callers know of the departure, and
             // a caller that misses the refusal cannot tell that its call did not run.
-            self.functions.delivered().await;
+            node.functions.delivered().await;
         };
         tokio::join!(drain, leave);
-        self.discovery.close().await;
+        node.discovery.close().await;
         let endpoint = self.links.close();
         self.tasks.cancel();
         self.tasks.wait().await;
@@ -564,7 +558,7 @@ impl Running {
         {
             warn!("some peers did not acknowledge that their connection was closed");
         }
-        self.relays.close().await;
+        node.relays.close().await;
         sockets
     }
 
@@ -602,8 +596,8 @@ impl Drop for Network {
         let Some(running) = self.running.take() else {
             return;
         };
-        let streams = running.streams.clone();
-        let functions = running.functions.clone();
+        let streams = running.subsystems.streams.clone();
+        let functions = running.subsystems.functions.clone();
         let waits = running.can_be_waited_for();
         let one_thread = running.runtime.runtime_flavor() == RuntimeFlavor::CurrentThread;
         let runtime = running.runtime.clone();

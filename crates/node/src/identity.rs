@@ -22,26 +22,16 @@ pub(super) const STORE_FILE: &str = "groups.redb";
 /// to an owner-only file, unless the directory already has a database, which is an error.
 pub(super) fn load(directory: &Path) -> io::Result<SecretKey> {
     let path = directory.join(IDENTITY_FILE);
-    match File::open(&path) {
-        Ok(file) => {
-            check_private(&path).map_err(|why| {
-                let why = format!("{}: {why}", path.display());
-                io::Error::new(io::ErrorKind::PermissionDenied, why)
-            })?;
-            return read(file).map_err(|error| unusable(&path, &error));
-        }
-        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            return Err(permission_error(&path, &error));
-        }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            if directory.join(STORE_FILE).try_exists()? {
-                return Err(unusable(
-                    &path,
-                    &"missing, but the directory contains a store",
-                ));
-            }
-        }
-        Err(error) => return Err(unusable(&path, &error)),
+    if let Some(file) = open(&path)? {
+        check_private(&path).map_err(|why| {
+            let why = format!("{}: {why}", path.display());
+            io::Error::new(io::ErrorKind::PermissionDenied, why)
+        })?;
+        return read(file).map_err(|error| unusable(&path, &error));
+    }
+    if directory.join(STORE_FILE).try_exists()? {
+        let why = "missing, but the directory contains a store";
+        return Err(unusable(&path, &why));
     }
     create_private(directory).map_err(|error| {
         io::Error::new(error.kind(), format!("{}: {error}", directory.display()))
@@ -89,15 +79,21 @@ pub fn stored_id(directory: &Path, create: bool) -> io::Result<Option<PeerId>> {
 /// Fails if there is an identity in `directory` that cannot be used.
 pub(super) fn check(directory: &Path) -> io::Result<()> {
     let path = directory.join(IDENTITY_FILE);
-    match File::open(&path) {
-        Ok(file) => read(file)
-            .map(drop)
-            .map_err(|error| unusable(&path, &error)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+    if let Some(file) = open(&path)? {
+        read(file).map_err(|error| unusable(&path, &error))?;
+    }
+    Ok(())
+}
+
+/// Opens the identity's file. Returns `None` if the file is missing.
+fn open(path: &Path) -> io::Result<Option<File>> {
+    match File::open(path) {
+        Ok(file) => Ok(Some(file)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            Err(permission_error(&path, &error))
+            Err(permission_error(path, &error))
         }
-        Err(error) => Err(unusable(&path, &error)),
+        Err(error) => Err(unusable(path, &error)),
     }
 }
 

@@ -91,6 +91,6 @@ fn kept(groups: &Groups) -> Vec<Overview> {
 
 fn kept_of(groups: &Groups, scope: &Scope) -> Vec<Overview> {
     let mut joined = groups.overview_of(scope);
-    joined.retain(|group| group.shared.kept.is_some() && !*group.shared.ended.borrow());
+    joined.retain(|group| group.shared.kept.is_some() && !group.shared.has_ended());
     joined
 }

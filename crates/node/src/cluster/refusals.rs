@@ -91,7 +91,6 @@ pub(super) fn show(group: &Overview, kind: &'static str, is_error: bool, refusal
             is_error,
             kind: kind.to_owned(),
             subject: group.config.subject(),
-            peers: Vec::new(),
             detail: refusal.detail,
             remedy: refusal.remedy,
         }));

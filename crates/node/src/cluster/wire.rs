@@ -65,6 +65,15 @@ pub struct Reply {
     pub(super) verdicts: Option<Verdicts>,
 }
 
+impl From<Refusal> for Reply {
+    fn from(refusal: Refusal) -> Self {
+        Self {
+            refusal: Some(refusal),
+            ..Self::default()
+        }
+    }
+}
+
 /// What an administrator asks of the cluster as a whole.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Order {

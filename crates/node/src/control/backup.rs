@@ -6,7 +6,7 @@
 use {
     super::{Refused, stopped},
     crate::identity,
-    mosaik_storage::{BackUpError, DiskStore, LogStore},
+    mosaik_storage::{DiskStore, LogStore},
     serde::{Deserialize, Serialize},
     std::path::Path,
 };
@@ -72,7 +72,8 @@ pub(super) fn write(
     wanted: &dyn Fn() -> bool,
 ) -> Result<BackUp, Refused> {
     check(from, to)?;
-    done(store.back_up_while(to, &COMPANION_FILES, wanted), to)
+    let copied = store.back_up_while(to, &COMPANION_FILES, wanted);
+    summary(copied.map_err(Refused::new)?, to)
 }
 
 pub(super) fn write_stopped(
@@ -102,11 +103,7 @@ pub(super) fn restore(
     stopped::expect_directory(from)?;
     check(from, directory)?;
     let copied = DiskStore::restore_while(from, directory, &COMPANION_FILES, wanted);
-    done(copied, directory)
-}
-
-fn done(copied: Result<mosaik_storage::BackUp, BackUpError>, to: &Path) -> Result<BackUp, Refused> {
-    summary(copied.map_err(Refused::new)?, to)
+    summary(copied.map_err(Refused::new)?, directory)
 }
 
 pub(super) fn summary(copied: mosaik_storage::BackUp, to: &Path) -> Result<BackUp, Refused> {

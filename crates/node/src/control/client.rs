@@ -50,8 +50,9 @@ impl Target {
     /// Continues a group from this node after a majority of its voters was lost for good.
     #[mosaik_macros::precompiled]
     pub async fn recover(&self, group: GroupId) -> Result<GroupOverview, Refused> {
-        self.change(request(message::RECOVER, Some(group), None))
-            .await
+        let mut asked = request(message::RECOVER);
+        asked.group = Some(group);
+        self.change(asked).await
     }
 
     /// Removes a stopped member from a group, and waits until that is committed.
@@ -61,8 +62,8 @@ impl Target {
         group: GroupId,
         member: Digest,
     ) -> Result<GroupOverview, Refused> {
-        let mut asked = request(message::REMOVE_MEMBER, Some(group), None);
-        asked.member = Some(member);
+        let mut asked = request(message::REMOVE_MEMBER);
+        (asked.group, asked.member) = (Some(group), Some(member));
         self.change(asked).await
     }
 
@@ -73,7 +74,7 @@ impl Target {
         added: Option<Digest>,
         retired: Option<Digest>,
     ) -> Result<super::KeepersOverview, Refused> {
-        let mut asked = request(message::KEEPERS, None, None);
+        let mut asked = request(message::KEEPERS);
         if added.or(retired).is_none() {
             return self.exchange(asked).await;
         }
@@ -83,14 +84,14 @@ impl Target {
 
     /// Keeps the servers from replacing each other for `duration`. Zero ends the pause.
     pub async fn pause(&self, duration: Duration) -> Result<super::KeepersOverview, Refused> {
-        let mut asked = request(message::PAUSE, None, None);
+        let mut asked = request(message::PAUSE);
         asked.duration_ms = mosaik_peers::util::inspection::millis(duration);
         self.change(asked).await
     }
 
     /// Makes a keeper serve again although a later epoch has superseded its own.
     pub async fn resume(&self) -> Result<super::KeepersOverview, Refused> {
-        self.change(request(message::RESUME, None, None)).await
+        self.change(request(message::RESUME)).await
     }
 
     async fn change<D: Datum>(&self, asked: Request) -> Result<D, Refused> {
@@ -100,12 +101,12 @@ impl Target {
 
     /// Refuses a node of another release, because it wrongly counts this release's nodes as lost.
     async fn check_release(&self) -> Result<(), Refused> {
-        let question = request(message::WIRE_VERSION, None, None);
+        let question = request(message::WIRE_VERSION);
         // A report is large, so only a node that does not confirm the version is asked for one.
         if let Ok(None | Some(VERSION)) = ask(self, question, RESPONSE_TIMEOUT, &|| true).await {
             return Ok(());
         }
-        let question = request(message::INSPECT, None, None);
+        let question = request(message::INSPECT);
         let report: Option<Report> = ask(self, question, RESPONSE_TIMEOUT, &|| true).await?;
         let other = report.as_ref().and_then(other_release_of);
         other.map_or(Ok(()), |other| Err(Refused::new(other)))
@@ -132,7 +133,7 @@ pub async fn running() -> Vec<Result<(Target, NodeOverview), Refused>> {
     #[cfg(not(unix))]
     let sockets = Vec::new();
     let answers = stream::iter(sockets).map(async |socket| {
-        let (target, asked) = (Target::Socket(socket), request(message::STATUS, None, None));
+        let (target, asked) = (Target::Socket(socket), request(message::STATUS));
         let answer = ask(&target, asked, LISTING_TIMEOUT, &|| true).await;
         Some(answer.transpose()?.map(|node| (target, node)))
     });
@@ -154,7 +155,7 @@ pub(crate) fn listed() -> Vec<Listed> {
 /// Asks for a node's report. Returns `None` if no node listens on the socket.
 #[mosaik_macros::precompiled]
 pub(crate) async fn inspect(socket: &Path) -> Result<Option<Report>, Refused> {
-    let asked = request(message::INSPECT, None, None);
+    let asked = request(message::INSPECT);
     ask(
         &Target::Socket(socket.to_owned()),
         asked,
@@ -176,7 +177,7 @@ pub(crate) fn other_release_of(report: &Report) -> Option<IncompatiblePeer> {
 /// Returns the live state of a node's groups, or their stored state if the node is stopped.
 #[mosaik_macros::precompiled]
 pub async fn status(directory: &Path) -> Result<NodeOverview, Refused> {
-    let asked = request(message::STATUS, None, None);
+    let asked = request(message::STATUS);
     let target = Target::Directory(directory.to_owned());
     match ask(&target, asked, RESPONSE_TIMEOUT, &|| true).await? {
         Some(overview) => Ok(overview),
@@ -191,7 +192,8 @@ pub async fn back_up(
     wanted: impl Fn() -> bool + Send + 'static,
 ) -> Result<BackUp, Refused> {
     let to = std::path::absolute(to).map_err(|error| path_error(to, &error))?;
-    let asked = request(message::BACK_UP, None, Some(&to));
+    let mut asked = request(message::BACK_UP);
+    asked.path = to.as_os_str().as_encoded_bytes().to_vec();
     let target = Target::Directory(directory.to_owned());
     let Some(written) = ask(&target, asked, RESPONSE_TIMEOUT, &wanted).await? else {
         let write = move |directory: &Path| backup::write_stopped(directory, &to, &wanted);
@@ -223,16 +225,10 @@ pub async fn restore(
     blocking(from, write).await
 }
 
-fn request(ask: &str, group: Option<GroupId>, path: Option<&Path>) -> Request {
+fn request(ask: &str) -> Request {
     Request {
         ask: ask.to_owned(),
-        group,
-        member: None,
-        added: None,
-        duration_ms: 0,
-        path: path.map_or_else(Vec::new, |path| {
-            path.as_os_str().as_encoded_bytes().to_vec()
-        }),
+        ..Request::default()
     }
 }
 

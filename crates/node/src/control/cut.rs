@@ -51,7 +51,7 @@ impl Cut {
     pub(super) async fn begin(groups: &Groups, local: PeerId) -> Self {
         let led = groups.overview().into_iter().map(|group| async move {
             Some((
-                *group.config.group_id(),
+                *group.id(),
                 timeout(TIMEOUT, lead(&group, local)).await.ok()??,
             ))
         });

@@ -70,10 +70,10 @@ pub(super) async fn maintain(socket: PathBuf, directory: PathBuf, groups: Groups
     };
     loop {
         let voting = groups.overview().into_iter().filter(|group| {
-            let has_left = *group.shared.ended.borrow();
+            let has_left = group.shared.has_ended();
             !group.is_observer && !has_left && group.config.durability() == Durability::Disk
         });
-        let mut ids: Vec<_> = voting.map(|group| *group.config.group_id()).collect();
+        let mut ids: Vec<_> = voting.map(|group| *group.id()).collect();
         ids.sort_unstable();
         if ids != kept.groups {
             kept.groups = ids;

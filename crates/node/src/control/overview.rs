@@ -9,7 +9,10 @@ use {
         transport::IncompatiblePeer,
         util::{
             GroupId, NetworkId, PeerId,
-            inspection::report::{GroupReport, LocksReport, Problem, QueueReport, Subject},
+            inspection::{
+                node,
+                report::{GroupReport, LocksReport, Problem, QueueReport, Subject},
+            },
         },
     },
     mosaik_primitives::Digest,
@@ -43,7 +46,7 @@ pub struct NodeOverview {
 }
 
 /// A status report on a group, from the point of view of one member.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupOverview {
     /// The group.
     pub id: GroupId,
@@ -152,10 +155,6 @@ impl MemberOverview {
     }
 }
 
-fn digest(peer: &PeerId) -> Digest {
-    Digest::from_bytes(*peer.as_bytes())
-}
-
 const fn standing(standing: Standing) -> &'static str {
     match standing {
         Standing::Voter => "voter",
@@ -177,35 +176,25 @@ impl GroupOverview {
     fn new(id: GroupId, status: &GroupStatus, of: impl Fn(&GroupMember) -> MemberOverview) -> Self {
         Self {
             id,
-            joined: false,
             role: "stored".to_owned(),
             lineage: status.lineage,
             term: status.term.as_u64(),
-            leader: status.leader.as_ref().map(digest),
+            leader: status.leader.as_ref().map(node),
             can_lose: status.can_lose,
             last: Some(status.last.as_u64()),
-            committed: None,
-            applied: None,
             log_entries: status.log_entries,
             snapshot: status.snapshot.as_u64(),
             members: status.members.iter().map(of).collect(),
             halted: status.halted.as_ref().map(ToString::to_string),
             not_alone: Some("no program has joined the group here".to_owned()),
-            is_observer: false,
             stall: status.stall.as_ref().map(|stall| StallOverview {
-                missing: stall.missing.iter().map(digest).collect(),
+                missing: stall.missing.iter().map(node).collect(),
                 voters: stall.voters as u64,
                 writers_needed: stall.writers_needed as u64,
                 message: stall.to_string(),
             }),
-            other_settings: Vec::new(),
-            min_voters: 0,
             problems: status.problems.clone(),
-            failed_writes: 0,
-            queue: None,
-            locks: None,
-            name: String::new(),
-            topics: Vec::new(),
+            ..Self::default()
         }
     }
 
@@ -217,7 +206,7 @@ impl GroupOverview {
     /// `absence`.
     pub(super) fn joined_after(group: &Overview, local: &PeerId, absence: Duration) -> Self {
         let status = group.shared.status.lock().clone();
-        let id = *group.config.group_id();
+        let id = *group.id();
         let member = |member: &GroupMember| {
             let is_self = member.peer == *local;
             let silence = group.shared.bonds.silence(&member.peer);
@@ -322,7 +311,7 @@ impl GroupOverview {
 impl MemberOverview {
     fn of(member: &GroupMember) -> Self {
         Self {
-            node: digest(&member.peer),
+            node: node(&member.peer),
             incarnation: member.incarnation,
             standing: standing(member.standing).to_owned(),
             is_self: false,

@@ -249,7 +249,7 @@ impl Control {
 
     fn joined(&self, id: Option<GroupId>) -> Result<Overview, Refused> {
         let mut groups = self.groups.overview().into_iter();
-        let group = groups.find(|group| Some(*group.config.group_id()) == id);
+        let group = groups.find(|group| Some(*group.id()) == id);
         group.ok_or_else(|| Refused::new("the program has not joined this group"))
     }
 

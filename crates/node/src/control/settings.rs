@@ -100,10 +100,7 @@ async fn check_joins(groups: Groups, store: DiskStore, tasks: &Tasks) -> Result<
     joins.mark_changed();
     while joins.changed().await.is_ok() {
         let joined = groups.overview();
-        let ids: BTreeSet<_> = joined
-            .iter()
-            .map(|group| *group.config.group_id())
-            .collect();
+        let ids: BTreeSet<_> = joined.iter().map(|group| *group.id()).collect();
         unused.retain(|id| !ids.contains(id));
         found.retain(|id, _| ids.contains(id));
         let mut store = store.clone();
@@ -151,7 +148,6 @@ fn stranded(config: &GroupConfig, others: &[&str]) -> Problem {
         is_error: true,
         kind: problem_kind::STRANDED_DATA.to_owned(),
         subject: config.subject(),
-        peers: Vec::new(),
         detail: format!(
             "the data directory holds this group or collection with other settings: it is {}",
             others.join(", and ")

@@ -1,14 +1,17 @@
 //! Creates and connects to control sockets, even if their path is too long for a socket address.
 
-use std::{
-    fs::{self, DirBuilder, File, Permissions},
-    io,
-    os::unix::{
-        fs::{DirBuilderExt, PermissionsExt, symlink},
-        io::AsRawFd,
-        net::{SocketAddr, UnixListener},
+use {
+    mosaik_peers::util::unless_missing,
+    std::{
+        fs::{self, DirBuilder, File, Permissions},
+        io,
+        os::unix::{
+            fs::{DirBuilderExt, PermissionsExt, symlink},
+            io::AsRawFd,
+            net::{SocketAddr, UnixListener},
+        },
+        path::{Path, PathBuf},
     },
-    path::{Path, PathBuf},
 };
 
 pub(super) const NAME: &str = "control.sock";
@@ -71,8 +74,8 @@ impl Socket {
         let directory = std::path::absolute(directory)?;
         let path = directory.join(NAME);
         let staging = directory.join(STAGING);
-        remove(&path)?;
-        remove(&staging.join(NAME))?;
+        unless_missing(fs::remove_file(&path))?;
+        unless_missing(fs::remove_file(staging.join(NAME)))?;
         match DirBuilder::new().mode(0o700).create(&staging) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
             _ => {}
@@ -117,13 +120,6 @@ impl Drop for Socket {
     fn drop(&mut self) {
         // Best effort: a stale socket refuses connections, and the next start removes it.
         let _ = fs::remove_file(&self.path);
-    }
-}
-
-fn remove(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
     }
 }
 

@@ -49,12 +49,9 @@ pub(super) fn overview(directory: &Path) -> Result<NodeOverview, Refused> {
         groups.push(GroupOverview::stored(id, &stored));
     }
     Ok(NodeOverview {
-        running: false,
         node: node.map(|node| Digest::from_bytes(*node.as_bytes())),
-        network: None,
-        in_memory: false,
-        process: None,
         disk_bytes: disk_bytes(directory),
         groups,
+        ..NodeOverview::default()
     })
 }

@@ -57,7 +57,6 @@ fn absent_objects(registry: &State, stored: &BTreeSet<GroupId>) -> BTreeSet<(Str
 }
 
 /// Verifies every record. `missing` checks the topics, which are a higher layer. Blocks.
-#[doc(hidden)]
 pub fn verify(
     backup: &Path,
     missing: impl FnOnce(&mut DiskStore) -> io::Result<Vec<String>>,

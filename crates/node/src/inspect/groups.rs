@@ -29,7 +29,7 @@ const MISSING_AFTER_MS: u64 = 2_000;
 pub(super) fn report(groups: &Groups, discovery: &Discovery, report: &mut Report) {
     let local = discovery.links().local_id();
     let (mut joined, mut notes) = (groups.overview(), None);
-    joined.sort_by_key(|group| *group.config.group_id());
+    joined.sort_by_key(|group| *group.id());
     for group in joined {
         let overview = GroupOverview::joined(&group, &local);
         let status = group.shared.status.lock().clone();
@@ -66,12 +66,7 @@ pub(super) fn report(groups: &Groups, discovery: &Discovery, report: &mut Report
             .extend(of_topics.filter(|problem| !status.problems.contains(problem)));
         let origin = group.shared.origin.lock().clone();
         // A copy that is running has its own report and remedy.
-        let origin = origin.filter(|_| {
-            status
-                .problems
-                .iter()
-                .all(|problem| problem.kind != problem_kind::FORKED_GROUP)
-        });
+        let origin = origin.filter(|_| status.problem(problem_kind::FORKED_GROUP).is_none());
         report.problems.extend(origin.and_then(|origin| {
             origin.problem(
                 notes.get_or_insert_with(|| directories::of(&origin.network)),
@@ -125,23 +120,17 @@ pub(super) fn describe(group: &GroupOverview, kind: &str, subject: &Subject) -> 
         })
     });
     report!(GroupReport {
-        machine: None,
         group: subject.clone(),
         kind: kind.to_owned(),
-        key_type: String::new(),
-        value_type: String::new(),
         role: group.role.clone(),
         leader: group.leader,
         can_lose: group.can_lose.filter(|_| group.stall.is_none()),
         committed: group.committed.unwrap_or_default(),
         applied: group.applied.unwrap_or_default(),
         members: members.collect(),
-        is_durable: false,
         failed_writes: group.failed_writes,
         queue: group.queue.clone(),
         locks: group.locks.clone(),
-        topic: None,
-        access: String::new(),
     })
 }
 

@@ -49,10 +49,7 @@ const READ_FASTER: &str =
     "Make the consumer's program take items faster, or have it select fewer items.";
 
 pub(super) fn error(kind: &str, subject: &Subject, detail: String, remedy: &str) -> Problem {
-    report!(Problem {
-        is_error: true,
-        ..warning(kind, subject, detail, remedy)
-    })
+    warning(kind, subject, detail, remedy).error_if(true)
 }
 
 pub(super) fn warning(kind: &str, subject: &Subject, detail: String, remedy: &str) -> Problem {
@@ -60,7 +57,6 @@ pub(super) fn warning(kind: &str, subject: &Subject, detail: String, remedy: &st
         is_error: false,
         kind: kind.to_owned(),
         subject: subject.clone(),
-        peers: Vec::new(),
         detail,
         remedy: remedy.to_owned(),
     })

@@ -64,7 +64,6 @@ pub(crate) fn report(local: &Subsystems) -> Report {
                 .access()
                 .is_none_or(|access| access.expects_servers()),
         tickets: tickets(local),
-        ..Report::default()
     });
     links.probes().report(&mut report);
     local.streams.report(&mut report);
@@ -112,7 +111,6 @@ fn tickets(local: &Subsystems) -> Vec<TicketReport> {
             let Ok(Unproven { claims, .. }) = Unproven::read(ticket.data()) else {
                 return report!(TicketReport {
                     name: "malformed JWT".to_owned(),
-                    ..TicketReport::default()
                 });
             };
             let lifetime = claims.expires.zip(claims.issued);

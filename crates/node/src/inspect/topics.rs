@@ -55,28 +55,26 @@ fn diagnose(group: &mut GroupReport, problems: &mut Vec<Problem>) {
     if group.role != "leader" {
         return;
     }
-    if topic.blocked_by.as_deref().is_some_and(is_delayed_items) {
-        let detail = "it refuses items, because delayed ones fill it";
-        let remedy = "Raise the topic's max_bytes, or cancel some of them.";
-        problems.push(error(
-            problem_kind::FULL_TOPIC,
-            subject,
-            detail.to_owned(),
-            remedy,
-        ));
-    } else if topic.blocked_by.as_deref().is_some_and(is_no_group) {
-        let detail = "it refuses items, because it has no consumer group to acknowledge older ones";
-        let remedy = "Start a worker, or raise the topic's max_bytes. If it has only readers, give it a max_age, or let it drop its oldest items.";
-        problems.push(error(
-            problem_kind::FULL_TOPIC,
-            subject,
-            detail.to_owned(),
-            remedy,
-        ));
-    } else if let Some(slowest) = &topic.blocked_by {
-        let detail =
-            format!("it refuses items until consumer group {slowest:?} acknowledges older ones");
-        let remedy = "Start that group's workers, raise the topic's max_bytes, or reset or delete the group.";
+    if let Some(blocker) = topic.blocked_by.as_deref() {
+        let (detail, remedy) = if is_delayed_items(blocker) {
+            (
+                "it refuses items, because delayed ones fill it".to_owned(),
+                "Raise the topic's max_bytes, or cancel some of them.",
+            )
+        } else if is_no_group(blocker) {
+            (
+                "it refuses items, because it has no consumer group to acknowledge older ones"
+                    .to_owned(),
+                "Start a worker, or raise the topic's max_bytes. If it has only readers, give it a max_age, or let it drop its oldest items.",
+            )
+        } else {
+            (
+                format!(
+                    "it refuses items until consumer group {blocker:?} acknowledges older ones"
+                ),
+                "Start that group's workers, raise the topic's max_bytes, or reset or delete the group.",
+            )
+        };
         problems.push(error(problem_kind::FULL_TOPIC, subject, detail, remedy));
     }
     let stalled = topic

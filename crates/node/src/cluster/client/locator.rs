@@ -435,10 +435,7 @@ impl Locator {
             .into_iter()
             .next()
             .map_or(Err(None), |(_, answer)| answer);
-        best.unwrap_or_else(|refusal| Reply {
-            refusal: Some(foreign.or(refusal).unwrap_or_else(unanswered)),
-            ..Reply::default()
-        })
+        best.unwrap_or_else(|refusal| foreign.or(refusal).unwrap_or_else(unanswered).into())
     }
 
     /// Asks the keepers to keep a group, whose description is added to `request`.

@@ -105,7 +105,7 @@ impl Registrar {
                 .iter()
                 .filter(|group| group.shared.peer_policy().is_none())
             {
-                group.set_peer_policy(self.peer_policy(group.config.group_id()));
+                group.set_peer_policy(self.peer_policy(group.id()));
             }
             if joins.changed().await.is_err() {
                 return;
@@ -167,7 +167,7 @@ impl Registrar {
     /// Empties the replica if its generation has been dropped, and records the generation that the
     /// keepers list.
     async fn follow(&self, group: &Overview, kept: &RoleState, reply: &Reply) -> io::Result<()> {
-        let id = *group.config.group_id();
+        let id = *group.id();
         let listed = reply
             .stamp
             .and_then(|stamp| Some((stamp.cluster, stamp.generation?)));
@@ -188,7 +188,7 @@ impl Registrar {
                 ..self.peer_policy(&id)
             });
             while group.shared.status.lock().lineage.is_some() || self.groups.has_stored(id).await {
-                if *group.shared.ended.borrow() {
+                if group.shared.has_ended() {
                     return Ok(());
                 }
                 group.forget();
@@ -212,7 +212,7 @@ impl Registrar {
     }
 
     async fn ask_about(&self, group: &Overview, kept: &RoleState, exists: bool) -> Reply {
-        let id = group.config.group_id();
+        let id = group.id();
         let stamp = self.copies.note(id).and(self.peer_policy(id).side.stamp);
         if let Some((own, seen)) = stamp
             .zip(self.locator.handshake_stamp(None))
@@ -223,13 +223,9 @@ impl Registrar {
                 ClusterId(own.cluster),
                 ClusterId(seen.cluster)
             );
-            return Reply {
-                refusal: Some(Refusal::excluded(
-                    detail,
-                    "Give the node another data directory, or correct --cluster (MOSAIK_CLUSTER).",
-                )),
-                ..Reply::default()
-            };
+            let remedy =
+                "Give the node another data directory, or correct --cluster (MOSAIK_CLUSTER).";
+            return Refusal::excluded(detail, remedy).into();
         }
         let mut reply = self
             .request(&group.config, exists, stamp, group.shared.root())
@@ -247,9 +243,9 @@ impl Registrar {
 
     /// Asks the keepers about a group when that is due, and updates its policy and problems.
     async fn review(&self, group: Overview) {
-        let (id, shared) = (*group.config.group_id(), &group.shared);
+        let (id, shared) = (*group.id(), &group.shared);
         let is_led = || {
-            shared.leadership.borrow().leader.is_some_and(|leader| {
+            shared.leader().is_some_and(|leader| {
                 shared.bonds.silence(&leader).is_none() || shared.status.lock().role == Role::Leader
             })
         };
@@ -265,7 +261,7 @@ impl Registrar {
         if (1..=MAX_KEEPERS as usize).contains(&reply.keepers.len()) {
             group.keep(&reply.keepers, Founding::Forbidden, None);
         }
-        let has_leader = shared.leadership.borrow().leader.is_some();
+        let has_leader = shared.leader().is_some();
         let is_excluded = reply
             .refusal
             .as_ref()

@@ -175,6 +175,12 @@ impl Keeper {
         }
     }
 
+    /// Describes a conflict with other servers, including one that does not suspend this server.
+    pub(super) fn dispute(&self) -> Option<Refusal> {
+        let suspension = self.check_undisputed().err();
+        suspension.or_else(|| Some(self.conflict()?.1))
+    }
+
     /// Fails if new clients should use an older cluster instead. A pinned server is exempt, because
     /// its operator has chosen its cluster.
     pub(super) fn check_oldest(&self) -> Result<(), Refusal> {

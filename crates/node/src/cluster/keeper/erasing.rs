@@ -98,18 +98,11 @@ fn scrubber() -> io::Result<mpsc::SyncSender<Job>> {
 
 impl Keeper {
     fn show_failure(&self, kind: &'static str, failure: Option<String>) {
-        let registry = kept(&self.node.groups)
-            .into_iter()
-            .find(|group| group.config.group_id() == self.registry.id());
         let remedy =
             "Check the disk, which needs room for a copy of the store. The server keeps trying.";
-        if let Some(registry) = registry {
-            show(
-                &registry,
-                kind,
-                false,
-                failure.map(|why| Refusal::rejected(why, remedy)),
-            );
+        if let Some(registry) = self.kept_group(self.registry.id()) {
+            let refusal = failure.map(|why| Refusal::rejected(why, remedy));
+            show(&registry, kind, false, refusal);
         }
     }
 
@@ -202,12 +195,7 @@ impl Keeper {
         };
         let mut held = self.copies.stored.lock().clone();
         held.extend(self.copies.notes.lock().groups.keys());
-        held.extend(
-            joined
-                .iter()
-                .filter(is_copy)
-                .map(|group| group.config.group_id()),
-        );
+        held.extend(joined.iter().filter(is_copy).map(Overview::id));
         held.retain(|id| state.fate(id, self.copies.generation(id)) == Fate::Dropped);
         held
     }
@@ -217,7 +205,7 @@ impl Keeper {
     fn moved(&self, state: &State, joined: &[Overview]) -> BTreeSet<GroupId> {
         let mut own = self.copies.stored.lock().clone();
         let running = joined.iter().filter(|group| !group.shared.is_dropped());
-        own.extend(running.map(|group| group.config.group_id()));
+        own.extend(running.map(Overview::id));
         let logs: Vec<_> = joined
             .iter()
             .filter_map(|group| group.shared.shared_log())
@@ -252,7 +240,7 @@ impl Keeper {
                     && !state.origins.contains_key(id)
                     && !state.descriptions.contains_key(id)
                     && (self.copies.stored.lock().contains(id)
-                        || joined.iter().any(|group| group.config.group_id() == id))
+                        || joined.iter().any(|group| group.id() == id))
             });
             let listed = state.directory.objects.keys();
             listed
@@ -276,13 +264,13 @@ impl Keeper {
             .filter(|group| {
                 [&dropped, &moved]
                     .iter()
-                    .any(|ids| ids.contains(group.config.group_id()))
+                    .any(|ids| ids.contains(group.id()))
             })
             .collect();
         let is_unwritten = |group: &&Overview| {
-            dropped.contains(group.config.group_id())
+            dropped.contains(group.id())
                 && group.shared.status.lock().last.is_zero()
-                && !self.copies.stored.lock().contains(group.config.group_id())
+                && !self.copies.stored.lock().contains(group.id())
         };
         let had_values = ending.iter().filter(is_unwritten).count() < dropped.len();
         if dropped.is_empty() && moved.is_empty() && notes == self.copies.notes.lock().groups {
@@ -321,9 +309,9 @@ impl Keeper {
         groups.retain(|group| {
             group.shared.topics.get().is_some()
                 || matches!(group.config.hosting_mode, HostingMode::Described(_))
-                || is_purge && self.state.borrow().is_machine(group.config.group_id())
+                || is_purge && self.state.borrow().is_machine(group.id())
         });
-        groups.retain(|group| !self.state.borrow().logs.is_moved(group.config.group_id()));
+        groups.retain(|group| !self.state.borrow().logs.is_moved(group.id()));
         let removed = stream::iter(groups).map(|group| async move {
             let label = group.config.subject().label();
             let is_current = group.catch_up().await;

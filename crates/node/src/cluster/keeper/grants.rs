@@ -44,9 +44,7 @@ impl Keeper {
     pub fn running_entries(&self) -> Vec<PeerInfo> {
         let (discovery, keepers) = (&self.node.discovery, self.keepers());
         let others = self
-            .registry
-            .bonds()
-            .all_peers()
+            .connected()
             .into_iter()
             .filter(|peer| keepers.contains(&node(peer)));
         others

@@ -206,6 +206,11 @@ impl Keeper {
         self.state.borrow().exists(group)
     }
 
+    /// Returns this node's member of a group whose votes belong to keepers, if the member is running.
+    pub(super) fn kept_group(&self, id: &GroupId) -> Option<Overview> {
+        kept_of(&self.node.groups, &Scope::Only([*id].into())).pop()
+    }
+
     /// Resolves with the cause when the registry has stopped on this node, which only a restart
     /// repairs.
     pub async fn stopped(&self) -> String {
@@ -215,7 +220,7 @@ impl Keeper {
             }
         }
         let halted = self.registry.status().halted;
-        if matches!(halted, Some(Halted::Storage(_))) && self.is_current.load(Ordering::Acquire) {
+        if matches!(halted, Some(Halted::Storage(_))) && self.is_current() {
             sleep(REPORTING_TIME).await;
         }
         let why = halted.map(|why| why.to_string());
@@ -272,7 +277,7 @@ impl Keeper {
             .into_iter()
             .filter_map(|group| {
                 Some(self.execute(Command::Claim {
-                    group: *group.config.group_id(),
+                    group: *group.id(),
                     keeper: self.id,
                     incarnation: group.shared.kept.as_ref()?.claim.lock().take()?,
                 }))
@@ -333,12 +338,12 @@ impl Keeper {
                 self.node.groups.overview_with_dormant(&scope),
                 self.keepers(),
             );
-            groups.retain(|group| group.shared.kept.is_some() && !*group.shared.ended.borrow());
+            groups.retain(|group| group.shared.kept.is_some() && !group.shared.has_ended());
             let pause = (groups.len() > 4 * WAKING).then(|| PAUSE_PER_GROUP * groups.len() as u32);
             for group in &groups {
                 if self.awaits_listing(group) {
                     group.keep(&keepers, Founding::Forbidden, None);
-                    sweep.again(*group.config.group_id());
+                    sweep.again(*group.id());
                     self.signals.proposed.notify_one();
                     continue;
                 }
@@ -347,7 +352,7 @@ impl Keeper {
                 if let Some(grants) = group.shared.grants()
                     && super::machines::description(group).is_none()
                 {
-                    grants.learn_name(|| self.target(group.config.group_id()));
+                    grants.learn_name(|| self.target(group.id()));
                 }
                 self.steer_one(group);
             }
@@ -364,7 +369,7 @@ impl Keeper {
                     .as_ref()
                     .is_some_and(|kept| !kept.troubled.lock().is_empty())
                 {
-                    sweep.again(*group.config.group_id());
+                    sweep.again(*group.id());
                 }
             }
             if inputs_have_changed() {
@@ -383,7 +388,7 @@ impl Keeper {
     }
 
     fn steer_one(&self, group: &Overview) {
-        let id = group.config.group_id();
+        let id = group.id();
         let is_dormant = super::machines::description(group).is_some() && !self.keeps(id);
         let holders = self.holders(id);
         let founding = if is_dormant {
@@ -546,7 +551,7 @@ impl Keeper {
         // Declare the role before enrolling. A first server that enrolled without it and then died
         // would never be replaced.
         self.declare_role().await?;
-        if !self.is_current.load(Ordering::Acquire) || !self.state.borrow().is_enrolled(&self.id) {
+        if !self.is_current() || !self.state.borrow().is_enrolled(&self.id) {
             let name = self.node.name.chars().take(MAX_NAME_CHARS).collect();
             self.execute(Command::Enrol {
                 node: self.id,

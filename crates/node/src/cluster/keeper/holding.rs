@@ -263,7 +263,7 @@ impl Keeper {
             }
             !has_member && status.is_membership_committed
         });
-        without.map(|group| *group.config.group_id()).collect()
+        without.map(|group| *group.id()).collect()
     }
 
     fn answer_holdings(&self, question: Question, asker: &PeerId) -> Answer {

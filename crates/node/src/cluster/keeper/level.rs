@@ -1,8 +1,7 @@
 //! Shows and raises the cluster's feature level (ADR 73).
 
 use {
-    super::{INTERVAL, Keeper, Refusal, kept_of, registry::Command},
-    mosaik_groups::sweep::Scope,
+    super::{INTERVAL, Keeper, Refusal, registry::Command},
     mosaik_peers::{
         peer::PeerInfo,
         util::{inspection::node, level::newest},
@@ -171,10 +170,7 @@ impl Keeper {
             while self.barrier().await.is_err() {
                 sleep(INTERVAL).await;
             }
-            for registry in kept_of(
-                &self.node.groups,
-                &Scope::Only([*self.registry.id()].into()),
-            ) {
+            if let Some(registry) = self.kept_group(self.registry.id()) {
                 registry.compact().await;
             }
         }

@@ -1,9 +1,9 @@
 //! Erases dropped topics from this server's copy of the shared logs (ADR 66).
 
 use {
-    super::{Keeper, backoff::unavailable, erasing::COMPACT_TIMEOUT, kept_of},
+    super::{Keeper, backoff::unavailable, erasing::COMPACT_TIMEOUT},
     core::time::Duration,
-    mosaik_groups::{Overview, sweep::Scope},
+    mosaik_groups::Overview,
     mosaik_peers::util::GroupId,
     mosaik_primitives::ShortFmtExt,
     mosaik_state::cluster::{Fate, Generation},
@@ -44,7 +44,7 @@ impl Keeper {
         while self.keeps(&id) || self.copies.stored.lock().contains(&id) {
             // Read twice, because the status shows the first read's commit index only after the
             // second read.
-            if let Some(group) = kept_of(&self.node.groups, &Scope::Only([id].into())).pop()
+            if let Some(group) = self.kept_group(&id)
                 && group.catch_up().await
                 && group.catch_up().await
             {

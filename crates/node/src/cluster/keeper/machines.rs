@@ -41,7 +41,7 @@ fn active_version(group: &Overview) -> Option<u32> {
 
 impl Keeper {
     fn is_blank(&self, group: &Overview) -> bool {
-        !group.shared.has_history() && !self.copies.stored.lock().contains(group.config.group_id())
+        !group.shared.has_history() && !self.copies.stored.lock().contains(group.id())
     }
 
     /// Returns whether `group` is a machine's blank member that does not know its generation yet.
@@ -50,7 +50,7 @@ impl Keeper {
         if description(group).is_none() || !self.is_blank(group) {
             return false;
         }
-        let id = group.config.group_id();
+        let id = group.id();
         let is_adoptable = self.exists(id) && !self.state.borrow().is_machine(id);
         self.keepers().is_empty() || !is_adoptable && !self.is_listed(id)
     }
@@ -63,11 +63,7 @@ impl Keeper {
             return Ok(());
         };
         let state = self.state.borrow();
-        if state
-            .directory
-            .objects
-            .contains_key(group.config.group_id())
-        {
+        if state.directory.objects.contains_key(group.id()) {
             return Ok(());
         }
         let listed = state.directory.named(&name);
@@ -101,7 +97,7 @@ impl Keeper {
         for group in kept_of(&self.node.groups, scope) {
             if let Some(description) = description(&group) {
                 // Visit the machine again, because a sweep does not notice when it starts.
-                sweep.again(*group.config.group_id());
+                sweep.again(*group.id());
                 self.list_machine(&group, description).await?;
             }
         }
@@ -109,7 +105,7 @@ impl Keeper {
     }
 
     async fn list_machine(&self, group: &Overview, description: &[u8]) -> Result<(), Refusal> {
-        let id = *group.config.group_id();
+        let id = *group.id();
         let listed = self.state.borrow().descriptions.get(&id).cloned();
         if let Some(listed) = listed {
             // The members' rules differ during a rolling restart, so only the leader's count.
@@ -140,16 +136,15 @@ impl Keeper {
 
     /// Returns a machine's active version, or `None` unless this node's member is up to date.
     pub async fn machine_version(&self, id: &GroupId) -> Option<u32> {
-        let group = kept_of(&self.node.groups, &Scope::Only([*id].into())).pop()?;
-        let is_online = group.shared.leadership.borrow().online;
+        let group = self.kept_group(id)?;
+        let is_online = group.shared.is_online();
         let is_current = is_online && group.catch_up().await;
         let is_sound = group
             .shared
             .status
             .lock()
-            .problems
-            .iter()
-            .all(|problem| problem.kind != problem_kind::DIVERGED_REPLICA);
+            .problem(problem_kind::DIVERGED_REPLICA)
+            .is_none();
         active_version(&group).filter(|_| is_current && is_sound)
     }
 
@@ -159,7 +154,7 @@ impl Keeper {
         let function = FunctionId::from(format!("{MACHINE_PREFIX}{name}").as_str());
         let is_placed = self.state.borrow().placed(id).is_some();
         let discovery = &self.node.discovery;
-        let peers = self.registry.bonds().all_peers();
+        let peers = self.connected();
         futures::future::join_all(peers.iter().map(|peer| discovery.refresh(*peer))).await;
         let others = peers.iter().filter(|peer| {
             discovery.entry(peer).is_none_or(|entry| {
@@ -171,7 +166,7 @@ impl Keeper {
             .groups
             .overview_with_dormant(&Scope::Only([*id].into()))
             .pop();
-        let own = own.filter(|member| !*member.shared.ended.borrow());
+        let own = own.filter(|member| !member.shared.has_ended());
         names(others.map(node).chain(own.map(|_| self.id)))
     }
 }

@@ -34,7 +34,7 @@ pub(super) fn wall_clock() -> u64 {
 impl Keeper {
     /// Derives a group's policy from the registry's state.
     pub(super) fn peer_policy(&self, member: &Overview) -> PeerPolicy {
-        let group = member.config.group_id();
+        let group = member.id();
         let (identity, generation) = (self.identity(), self.copies.generation(group));
         let peer_policy = PeerPolicy::of(Side {
             is_keeper: true,
@@ -181,7 +181,7 @@ impl Keeper {
             sleep(MIN_OPENING_PAUSE).await;
             let running = self.running();
             let has_met = |group: &Overview| {
-                let expected = self.running_copies(group.config.group_id(), &running);
+                let expected = self.running_copies(group.id(), &running);
                 group.shared.bonds.bonds::<NoOp>().len() + 1 >= expected
             };
             // A few objects with problems of their own must not hold up all others.

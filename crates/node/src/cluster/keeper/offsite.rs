@@ -73,7 +73,7 @@ impl Membership {
         let keeper = network.keeper()?;
         let cluster = ClusterId(keeper.identity()?.cluster);
         let serving = keeper.serving().ok().flatten();
-        let leader = keeper.registry.shared().leadership.borrow().leader;
+        let leader = keeper.registry.shared().leader();
         let is_used = is_used(&keeper.state.borrow());
         Some(Self {
             cluster,

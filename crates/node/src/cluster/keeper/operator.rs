@@ -27,15 +27,11 @@ impl Keeper {
     pub(crate) fn overview(&self) -> KeepersOverview {
         let running = self.running();
         let problem = self.check_registry().err();
-        let dispute = self
-            .check_undisputed()
-            .err()
-            .or_else(|| Some(self.conflict()?.1))
-            .map(|refusal| refusal.to_string());
+        let dispute = self.dispute().map(|refusal| refusal.to_string());
         let (identity, is_superseded) = (self.identity(), self.superseded_by().is_some());
         let refusal = self.check_admitted().err();
-        let mut problems = self.registry.status().problems.into_iter();
-        let fork = problems.find(|problem| problem.kind == problem_kind::FORKED_GROUP);
+        let status = self.registry.status();
+        let fork = status.problem(problem_kind::FORKED_GROUP);
         let fork =
             fork.map(|problem| format!("the keepers' registry exists twice: {}", problem.detail));
         let plan = self.has_planner().then(|| self.plan());

@@ -44,11 +44,7 @@ impl Outlook {
             ),
         };
         Self {
-            plan: report!(Plan {
-                state,
-                summary,
-                ..Plan::default()
-            }),
+            plan: report!(Plan { state, summary }),
             basis: None,
             first_readiness: Err(STARTING.to_owned()),
             is_handing_over: false,
@@ -87,7 +83,6 @@ impl Outlook {
                 servers: servers
                     .filter(|server| server.is_listed || server.is_holder || server.is_running)
                     .collect(),
-                steps: Vec::new(),
                 tags: view.state.placement.tags.clone(),
             }),
             basis: Some(view.state.basis()),
@@ -152,7 +147,6 @@ impl Probe for Keeper {
                 is_error: true,
                 kind: problem_kind::UNREADY_SERVER.to_owned(),
                 subject: self.registry.config().subject(),
-                peers: Vec::new(),
                 detail: "this server is not ready".to_owned(),
                 remedy: format!("Stop no other server until this has ended: {why}"),
             }));

@@ -18,7 +18,7 @@ pub(super) fn names(nodes: impl Iterator<Item = Digest>) -> Option<String> {
 }
 
 fn has_leader(group: &Overview) -> bool {
-    group.shared.leadership.borrow().leader.is_some()
+    group.shared.leader().is_some()
 }
 
 /// Fails if `bar` keeps this node from founding the group.
@@ -35,7 +35,9 @@ impl Keeper {
         let running = self.running();
         let is_repairing = self.planning.outlook.borrow().has_newcomer;
         for group in groups {
-            let is_registry = group.config.group_id() == self.registry.id();
+            let error = |kind, refusal| show(group, kind, true, refusal);
+            let warning = |kind, refusal| show(group, kind, false, refusal);
+            let is_registry = group.id() == self.registry.id();
             if is_registry {
                 self.report_plan(group);
                 // This is only a warning while some group works, as when voters become keepers one
@@ -49,83 +51,40 @@ impl Keeper {
                     is_error,
                     registry.clone(),
                 );
-                show(
-                    group,
+                error(
                     problem_kind::FURTHER_KEEPER,
-                    true,
                     self.check_listed(keepers).err(),
                 );
-                show(
-                    group,
-                    problem_kind::NUMBER_OF_KEEPERS,
-                    false,
-                    self.outdated_role(keepers),
-                );
-                show(group, problem_kind::NOT_KEPT, true, self.host_failure());
-                show(
-                    group,
-                    problem_kind::OVERDUE_BACKUP,
-                    false,
-                    self.overdue_backup(),
-                );
-                show(
-                    group,
-                    problem_kind::FULL_PREFIX,
-                    false,
-                    self.full_prefixes(),
-                );
-                show(
-                    group,
-                    problem_kind::RESTORED_GRANTS,
-                    true,
-                    self.restored_grants(),
-                );
-                let dispute = self
-                    .check_undisputed()
-                    .err()
-                    .or_else(|| Some(self.conflict()?.1));
+                warning(problem_kind::NUMBER_OF_KEEPERS, self.outdated_role(keepers));
+                error(problem_kind::NOT_KEPT, self.host_failure());
+                warning(problem_kind::OVERDUE_BACKUP, self.overdue_backup());
+                warning(problem_kind::FULL_PREFIX, self.full_prefixes());
+                error(problem_kind::RESTORED_GRANTS, self.restored_grants());
                 // Delay the problem on a keeper without a majority, which may be about to follow
                 // the others.
-                show(
-                    group,
-                    problem_kind::SECOND_CLUSTER,
-                    true,
-                    dispute.map(|dispute| dispute.final_if(has_leader(group))),
-                );
-                show(
-                    group,
-                    problem_kind::UNQUALIFIED_KEEPER,
-                    true,
-                    self.check_rule().err(),
-                );
+                let dispute = self.dispute().map(|why| why.final_if(has_leader(group)));
+                error(problem_kind::SECOND_CLUSTER, dispute);
+                error(problem_kind::UNQUALIFIED_KEEPER, self.check_rule().err());
             } else {
                 // Skip the groups that report their own cause: a stall if they have a history, or a
                 // name conflict.
                 let wait = (!group.shared.has_history()
                     && group.shared.blocked.borrow().namesake().is_none())
                 .then(|| registry.clone().or_else(|| self.check_group(group).err()));
-                show(
-                    group,
+                error(
                     problem_kind::WAITING_FOR_KEEPERS,
-                    true,
                     wait.flatten()
                         .or_else(|| self.check_recovered(group).err())
                         .or_else(|| self.check_quorum(group).err().filter(|_| has_leader(group))),
                 );
-                show(
-                    group,
+                warning(
                     problem_kind::WRITER_WITHOUT_A_ROLE,
-                    false,
                     self.without_role(group),
                 );
             }
             // A keeper that is down is reported once, for the registry. The plan shows a new
             // server's progress, and the holders that have yet to get their votes.
-            let placed = self
-                .state
-                .borrow()
-                .placed(group.config.group_id())
-                .map(<[_]>::to_vec);
+            let placed = self.state.borrow().placed(group.id()).map(<[_]>::to_vec);
             let lacks_votes = |holders: &Vec<Digest>| {
                 self.leads(group) && self.live_voters(group).len() < holders.len()
             };
@@ -136,24 +95,13 @@ impl Keeper {
                 .unwrap_or(keepers)
                 .iter()
                 .filter(|id| is_registry || !is_repairing && running.contains(id));
-            show(
-                group,
-                problem_kind::MISSING_KEEPER,
-                false,
-                self.missing(group, expected),
-            );
+            warning(problem_kind::MISSING_KEEPER, self.missing(group, expected));
         }
     }
 
     /// Returns this node and the others that it is connected to in the registry.
     pub fn running(&self) -> Vec<Digest> {
-        self.registry
-            .bonds()
-            .all_peers()
-            .iter()
-            .map(node)
-            .chain([self.id])
-            .collect()
+        self.connected().iter().map(node).chain([self.id]).collect()
     }
 
     pub(super) fn host_failure(&self) -> Option<Refusal> {
@@ -355,7 +303,7 @@ impl Keeper {
         if has_leader(group) {
             return Ok(());
         }
-        if self.exists(group.config.group_id()) {
+        if self.exists(group.id()) {
             return Err(Refusal::unavailable(
                 "the group exists, but has no leader",
                 "Start or reconnect the nodes that have its data.",
@@ -405,7 +353,7 @@ impl Keeper {
     /// Returns whether this node leads `group`. Only the leader reports on members, because only it
     /// is connected to all of them.
     pub(super) fn leads(&self, group: &Overview) -> bool {
-        group.shared.leadership.borrow().leader.as_ref().map(node) == Some(self.id)
+        group.shared.leader().as_ref().map(node) == Some(self.id)
     }
 
     fn without_role(&self, group: &Overview) -> Option<Refusal> {
@@ -449,10 +397,7 @@ impl Keeper {
 
     /// Returns whether exactly its holders vote in `group`, and all are connected.
     pub fn is_steady(&self, group: &Overview) -> bool {
-        let (listed, live) = (
-            self.holders(group.config.group_id()),
-            self.live_voters(group),
-        );
+        let (listed, live) = (self.holders(group.id()), self.live_voters(group));
         let status = group.shared.status.lock();
         status.is_membership_committed
             && status.voters().count() == listed.len()

@@ -2,9 +2,9 @@
 //! other (ADR 68). That can happen only if the group's voters differ from the registry's.
 
 use {
-    super::{INTERVAL, Keeper, Refusal, kept_of, registry},
+    super::{INTERVAL, Keeper, Refusal, registry},
     core::time::Duration,
-    mosaik_groups::{GroupStatus, Overview, sweep::Scope},
+    mosaik_groups::{GroupStatus, Overview},
     mosaik_peers::util::{GroupId, inspection::node},
     mosaik_primitives::Digest,
     std::collections::BTreeSet,
@@ -50,7 +50,7 @@ impl Keeper {
     /// Fails if the group could have a majority that knows nothing of a drop.
     pub(super) fn check_quorum(&self, group: &Overview) -> Result<(), Refusal> {
         let has_objects = || {
-            let (id, state) = (group.config.group_id(), self.state.borrow());
+            let (id, state) = (group.id(), self.state.borrow());
             state.directory.objects.contains_key(id) || state.logs.all.contains_key(id)
         };
         if self.has_had_leader() || !has_objects() || self.has_same_voters_as_registry(group) {
@@ -73,8 +73,8 @@ impl Keeper {
         if !servers.is_empty() {
             return Some(servers);
         }
-        match kept_of(&self.node.groups, &Scope::Only([group].into())).first() {
-            Some(group) if self.has_same_voters_as_registry(group) => None,
+        match self.kept_group(&group) {
+            Some(group) if self.has_same_voters_as_registry(&group) => None,
             Some(group) => Some(voters(&group.shared.status.lock())),
             None => Some(BTreeSet::new()),
         }

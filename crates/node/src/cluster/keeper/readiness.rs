@@ -106,10 +106,7 @@ impl Keeper {
                 .halted
                 .as_ref()
                 .filter(|halted| halted.needs_restart());
-            let failed = status
-                .problems
-                .iter()
-                .find(|problem| problem.kind == problem_kind::FAILED_DISK);
+            let failed = status.problem(problem_kind::FAILED_DISK);
             let why = halted
                 .map(ToString::to_string)
                 .or_else(|| Some(failed?.detail.clone()));
@@ -167,13 +164,7 @@ impl Keeper {
         look: impl Fn(&Overview) -> Option<Vec<T>>,
     ) -> Vec<T> {
         let groups = &self.node.groups;
-        let all = || {
-            groups
-                .overview()
-                .iter()
-                .map(|group| *group.config.group_id())
-                .collect()
-        };
+        let all = || groups.overview().iter().map(|group| *group.id()).collect();
         sweep.lock().find(groups, all, limit, |id| {
             look(groups.overview_of(&Scope::Only([*id].into())).first()?)
         })
@@ -190,9 +181,7 @@ impl Keeper {
         let own = listed.err().into_iter().chain(self.host_failure());
         let of_groups = core::iter::once_with(move || {
             self.find(&self.readiness, limit, |group| {
-                let is_founding = self
-                    .record(&self.state.borrow(), group.config.group_id())
-                    .is_founding;
+                let is_founding = self.record(&self.state.borrow(), group.id()).is_founding;
                 Some(self.causes_in(group)).filter(|causes| !causes.is_empty() || is_founding)
             })
         });
@@ -222,7 +211,7 @@ impl Keeper {
     /// Returns whether a group is moving to this server or away from it, so that this copy's state
     /// says nothing about the server. First readiness waits for the arriving ones.
     fn is_in_transit(&self, group: &Overview) -> bool {
-        let (shared, id) = (&group.shared, group.config.group_id());
+        let (shared, id) = (&group.shared, group.id());
         let Some(kept) = shared
             .kept
             .as_ref()
@@ -231,7 +220,7 @@ impl Keeper {
             return false;
         };
         let is_assigned = self.state.borrow().assigns(&self.id, id);
-        let is_complete = shared.leadership.borrow().online && shared.incomplete_topic().is_none();
+        let is_complete = shared.is_online() && shared.incomplete_topic().is_none();
         if is_complete || !is_assigned {
             kept.has_arrived.store(is_assigned, Relaxed);
         }
@@ -239,7 +228,7 @@ impl Keeper {
     }
 
     fn causes_in(&self, group: &Overview) -> Vec<(String, String)> {
-        let id = group.config.group_id();
+        let id = group.id();
         if group.config.is_programs()
             && group.shared.is_keeper()
             && !group.shared.has_history()
@@ -256,7 +245,7 @@ impl Keeper {
                 .or_else(|| group.shared.blocked.borrow().namesake())
                 .or_else(|| Some(self.check_machine_name(group).err()?.to_string()))
                 .or_else(|| {
-                    let is_awaited = !self.exists(id) && !*group.shared.ended.borrow();
+                    let is_awaited = !self.exists(id) && !group.shared.has_ended();
                     is_awaited.then(|| {
                         "the program has opened this group, which has not formed yet".to_owned()
                     })
@@ -279,7 +268,7 @@ impl Keeper {
             return Vec::new();
         }
         let is_due = !self.record(&self.state.borrow(), id).is_new();
-        let is_online = group.shared.leadership.borrow().online;
+        let is_online = group.shared.is_online();
         let is_online = is_online || group.shared.is_changing_leader();
         let errors = status
             .problems

@@ -20,7 +20,7 @@ fn count(group: &Overview) -> u64 {
 
 impl Keeper {
     pub(super) fn check_recovered(&self, group: &Overview) -> Result<(), Refusal> {
-        let recorded = self.state.borrow().recoveries(group.config.group_id());
+        let recorded = self.state.borrow().recoveries(group.id());
         if !group.shared.has_history() || count(group) >= recorded {
             return Ok(());
         }
@@ -41,7 +41,7 @@ impl Keeper {
         let group = Some(self.state.borrow()).filter(|state| state.is_spread());
         let group = group.map(|state| state.group_of(object));
         let recoveries = group.and_then(|id| {
-            let member = kept_of(&self.node.groups, &Scope::Only([id].into())).pop()?;
+            let member = self.kept_group(&id)?;
             Some((id, count(&member)))
         });
         let state = self.state.borrow();
@@ -56,13 +56,9 @@ impl Keeper {
     pub(super) async fn record_recoveries(&self, scope: &Scope) -> Result<(), Refusal> {
         let changes = kept_of(&self.node.groups, scope)
             .into_iter()
-            .filter(|member| member.shared.leadership.borrow().online)
+            .filter(|member| member.shared.is_online())
             .filter_map(|member| {
-                let (group, count, state) = (
-                    *member.config.group_id(),
-                    count(&member),
-                    self.state.borrow(),
-                );
+                let (group, count, state) = (*member.id(), count(&member), self.state.borrow());
                 // Lower the count again if the recovered side has since merged into the other.
                 let has_merged = state
                     .directory

@@ -108,7 +108,7 @@ impl Keeper {
             .take(BATCH)
             .collect();
         for member in kept_of(&self.node.groups, &Scope::Only(surplus)) {
-            let id = *member.config.group_id();
+            let id = *member.id();
             let release = Release {
                 member: Arc::new(member),
                 own: copies[&id].clone(),
@@ -129,7 +129,7 @@ impl Keeper {
         releases.0.retain(|id, _| !state.assigns(&self.id, id));
         let closed = releases.0.iter().filter(|(id, release)| {
             let shared = &release.member.shared;
-            shared.is_dormant() || *shared.ended.borrow() && !self.node.groups.has_joined(id)
+            shared.is_dormant() || shared.has_ended() && !self.node.groups.has_joined(id)
         });
         closed
             .map(|(id, release)| (*id, release.own.clone()))
@@ -150,7 +150,7 @@ impl Keeper {
         unwanted: impl Fn(&GroupId) -> bool,
     ) -> io::Result<()> {
         let open = self.node.groups.overview();
-        let open = open.iter().filter(|log| !*log.shared.ended.borrow());
+        let open = open.iter().filter(|log| !log.shared.has_ended());
         let logs = open.filter_map(|log| log.shared.topics.get());
         let used: BTreeSet<_> = logs.flat_map(|log| log.topics()).collect();
         topic_directories(directory)?
@@ -213,8 +213,8 @@ impl Keeper {
     async fn erase_copies(self: &Arc<Self>, members: Vec<Arc<Overview>>) -> io::Result<()> {
         let groups = &self.node.groups;
         for member in members.iter().filter(|member| member.shared.is_dormant()) {
-            let id = *member.config.group_id();
-            while !*member.shared.ended.borrow()
+            let id = *member.id();
+            while !member.shared.has_ended()
                 && (member.shared.status.lock().lineage.is_some() || groups.has_stored(id).await)
             {
                 member.forget();
@@ -223,10 +223,7 @@ impl Keeper {
         }
         let (keeper, ids): (_, Vec<_>) = (
             Arc::clone(self),
-            members
-                .iter()
-                .map(|member| *member.config.group_id())
-                .collect(),
+            members.iter().map(|member| *member.id()).collect(),
         );
         let erased = groups.with_store(move |store| {
             // Remove the files before the group, because after a crash they can only be found
@@ -238,10 +235,8 @@ impl Keeper {
             if !logs.is_empty() {
                 keeper.remove_items(store.directory(), &logs)?;
             }
-            let mut closed = members
-                .iter()
-                .filter(|member| *member.shared.ended.borrow());
-            closed.try_for_each(|member| remove_group(store, *member.config.group_id()))
+            let mut closed = members.iter().filter(|member| member.shared.has_ended());
+            closed.try_for_each(|member| remove_group(store, *member.id()))
         });
         erased.await?;
         self.copies.stored.lock().retain(|id| !ids.contains(id));

@@ -2,14 +2,14 @@
 
 use {
     super::{
-        Keeper, Named, Refusal, kept_of,
+        Keeper, Named, Refusal,
         positional::{self, Handler, Received},
         refusals::stopping,
         registry::MAX_GROUPS,
         wire::{MAX_BATCH, Reply, Request, function},
     },
     futures::future::BoxFuture,
-    mosaik_groups::{peer_policy::Intent, sweep::Scope},
+    mosaik_groups::peer_policy::Intent,
     mosaik_peers::{peer::PeerInfo, util::GroupId},
     mosaik_primitives::Digest,
     mosaik_state::cluster::{Fate, Generation, placement::unit_of_store, registry::Standing},
@@ -59,10 +59,7 @@ impl Keeper {
                 positional::reply(async move {
                     let (request, keeper) = (request.known()?, keeper.ok_or_else(stopping)?);
                     let replied = keeper.reply(request, context.caller_info()).await;
-                    Ok(replied.unwrap_or_else(|refusal| Reply {
-                        refusal: Some(refusal),
-                        ..Reply::default()
-                    }))
+                    Ok(replied.unwrap_or_else(Reply::from))
                 })
             },
         );
@@ -202,7 +199,7 @@ impl Keeper {
     /// Returns whether a copy with this `root` has a history separate from this node's. Returns
     /// `None` unless both have a history.
     fn is_private(&self, id: &GroupId, root: Option<Digest>) -> Option<bool> {
-        let own = kept_of(&self.node.groups, &Scope::Only([*id].into())).pop()?;
+        let own = self.kept_group(id)?;
         Some(own.shared.root()? != root?)
     }
 
@@ -229,7 +226,7 @@ impl Keeper {
         let Some(id) = request.group else {
             return self.adopt(&request.existing).await;
         };
-        let group = kept_of(&self.node.groups, &Scope::Only([id].into())).pop();
+        let group = self.kept_group(&id);
         let group = group.filter(|group| {
             !group.is_observer
                 && self.state.borrow().fate(&id, self.copies.generation(&id)) != Fate::Dropped
@@ -284,8 +281,7 @@ impl Reply {
         Self {
             stamp: self.stamp,
             named: self.named,
-            refusal: Some(refusal),
-            ..Self::default()
+            ..refusal.into()
         }
     }
 }

@@ -112,10 +112,6 @@ impl Keeper {
 }
 
 impl Spreader {
-    fn group(&self, id: GroupId) -> Option<Overview> {
-        kept_of(&self.keeper.node.groups, &Scope::Only([id].into())).pop()
-    }
-
     /// Returns the listed servers, and in a spread cluster the others that hold any group.
     fn servers(&self) -> BTreeSet<Digest> {
         let mut servers = BTreeSet::from_iter(self.keeper.keepers());
@@ -179,7 +175,7 @@ impl Spreader {
             pinned: BTreeSet::new(),
         };
         for group in kept_of(&keeper.node.groups, &Scope::Only(report.declined.clone())) {
-            let (id, shared) = (group.config.group_id(), &group.shared);
+            let (id, shared) = (group.id(), &group.shared);
             let leading = shared.with_leading(|leading| *leading);
             let applied = shared.progress.borrow().committed.as_u64();
             let is_holder = keeper.holders(id).contains(&keeper.id);
@@ -244,7 +240,8 @@ impl Spreader {
             return None;
         }
         offer.retain(|id, _| {
-            self.group(*id)
+            self.keeper
+                .kept_group(id)
                 .is_some_and(|group| self.keeper.is_steady(&group))
         });
         let others = self.ask(&offer).await?;
@@ -255,7 +252,8 @@ impl Spreader {
     async fn hand_over(&self, Handover { group, to, reason }: Handover<PeerId>) -> bool {
         let keeper = &self.keeper;
         // A backup takes this lock before its cut, and so waits for the handover to end.
-        let (Ok(_no_backup), Some(group)) = (keeper.item_files.try_read(), self.group(group))
+        let (Ok(_no_backup), Some(group)) =
+            (keeper.item_files.try_read(), keeper.kept_group(&group))
         else {
             return false;
         };
@@ -281,7 +279,7 @@ impl Spreader {
         if is_taken {
             // The tool shows this target by default.
             tracing::info!(target: "mosaik::audit", "handed the leadership of {label} to server {}, because {reason}", server.short());
-        } else if !has_moved && !*group.shared.ended.borrow() {
+        } else if !has_moved && !group.shared.has_ended() {
             self.failures.lock().insert(to, Instant::now());
             warn!(
                 "server {} did not take over the leadership of {label} within {limit:?}, and is offered no groups for {PENALTY:?}",

@@ -64,13 +64,13 @@ impl Survey {
         let mut updates = Vec::new();
         for group in keeper.node.groups.overview_with_dormant(&scope) {
             // Skip a group that the program has closed. One that has halted still needs a copy.
-            let has_ended = *group.shared.ended.borrow();
+            let has_ended = group.shared.has_ended();
             if group.shared.kept.is_none()
                 || has_ended && group.shared.status.lock().halted.is_none()
             {
                 continue;
             }
-            let id = *group.config.group_id();
+            let id = *group.id();
             if group.shared.is_dormant() && !has_ended {
                 self.dormant.insert(id);
                 continue;
@@ -257,7 +257,7 @@ impl Survey {
 impl Keeper {
     /// Like [`Self::survey`], for a group that these servers hold.
     fn survey_placed(&self, group: &Overview, holders: &[Digest], before: &Facts) -> Surveyed {
-        let (id, shared) = (group.config.group_id(), &group.shared);
+        let (id, shared) = (group.id(), &group.shared);
         let mut surveyed = self.survey(group, holders, before);
         let facts = &mut surveyed.facts;
         // A member that has not been given these holders could still return a vote to an earlier
@@ -268,7 +268,7 @@ impl Keeper {
             && facts.is_voting
             && !facts.is_moving
             && !surveyed.is_broken
-            && shared.leadership.borrow().online;
+            && shared.is_online();
         let root = shared
             .root()
             .map(|root| *root.as_bytes().first_chunk().expect("32 bytes"));
@@ -286,7 +286,7 @@ impl Keeper {
     }
 
     fn survey(&self, group: &Overview, holders: &[Digest], before: &Facts) -> Surveyed {
-        let (id, shared) = (group.config.group_id(), &group.shared);
+        let (id, shared) = (group.id(), &group.shared);
         let status = shared.status.lock().clone();
         let (is_hosted, record) = {
             let state = self.state.borrow();
@@ -299,7 +299,7 @@ impl Keeper {
         if group.is_observer || self.is_obsolete(id) || shared.is_dropped() {
             return Surveyed::default();
         }
-        let has = |kind: &str| status.problems.iter().any(|problem| problem.kind == kind);
+        let has = |kind: &str| status.problem(kind).is_some();
         let stall = status.stall.as_ref();
         let mut surveyed = Surveyed {
             is_programs: !is_hosted && !group.config.naming.is_internal && id != self.registry.id(),
@@ -310,7 +310,7 @@ impl Keeper {
             has_recovery: shared.has_history() && self.check_recovered(group).is_ok(),
             ..Surveyed::default()
         };
-        if let Some(halted) = status.halted.as_ref().filter(|_| *shared.ended.borrow()) {
+        if let Some(halted) = status.halted.as_ref().filter(|_| shared.has_ended()) {
             let label = group.config.subject().label();
             return Surveyed {
                 halt: Some(format!("{label} has stopped: {halted}")),
@@ -319,7 +319,7 @@ impl Keeper {
             };
         }
         let voters = Vec::from_iter(status.voters().map(|voter| node(&voter.peer)));
-        let is_online = shared.leadership.borrow().online;
+        let is_online = shared.is_online();
         let member = Sighting {
             has_history: shared.has_history(),
             waits_for_client: self.waits_for_client(id, &status),

@@ -243,8 +243,7 @@ impl Source {
             (Step::Hold, earlier) => {
                 drop(earlier);
                 let led = groups.overview().into_iter();
-                let led =
-                    led.filter_map(|group| Some((*group.config.group_id(), group.led_term()?)));
+                let led = led.filter_map(|group| Some((*group.id(), group.led_term()?)));
                 let terms = led.collect();
                 let hold = groups.hold().await;
                 let hold = hold.ok_or_else(|| io::Error::other("the server is stopping"))?;
@@ -285,7 +284,7 @@ impl Source {
     async fn confirm(&self, terms: &Terms) -> BTreeSet<GroupId> {
         let groups = self.keeper.node.groups.overview().into_iter();
         let confirmed = groups.map(|group| async move {
-            let id = *group.config.group_id();
+            let id = *group.id();
             let before = terms.get(&id)?;
             let now = timeout(CONFIRM_TIMEOUT, group.confirmed_term()).await;
             (now.ok()?? == *before).then_some(id)
@@ -317,9 +316,7 @@ impl Source {
         let (frozen, stored, sizes, records) = read.await?;
         self.note_topics(session);
         let open = groups.overview().into_iter();
-        let open: BTreeMap<_, _> = open
-            .map(|group| (*group.config.group_id(), group))
-            .collect();
+        let open: BTreeMap<_, _> = open.map(|group| (*group.id(), group)).collect();
         let all_topics = session.topics.lock().clone();
         let stored = stored
             .into_iter()
