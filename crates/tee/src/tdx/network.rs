@@ -37,7 +37,7 @@ impl NetworkTdxExt for Network {
 /// A node's TDX attestation operations. See [`NetworkTdxExt::tdx`].
 pub struct NetworkTdxOps<'n> {
     network: &'n Network,
-    issuer: Issuer,
+    pub(crate) issuer: Issuer,
 }
 
 impl_debug! { NetworkTdxOps<'_> { network, .. } }

@@ -328,10 +328,7 @@ impl Custody {
         let me = *self.guest.discovery.me().id();
         let groups = self.guest.groups.overview().into_iter();
         let led = groups.filter(|group| group.shared.status.lock().leader == Some(me));
-        for group in led
-            .map(|group| *group.config.group_id())
-            .collect::<Vec<_>>()
-        {
+        for group in led.map(|group| *group.id()).collect::<Vec<_>>() {
             if let Err(error) = self.guest.register.note_running(group).await {
                 debug!(%error, "a recovered group was not recorded; trying again");
                 return;

@@ -12,9 +12,9 @@ use {
         trust::Trust,
     },
     crate::{
-        KeyOrigin, Platform,
+        KeyOrigin,
         tdx::{Measurements, NetworkTdxError, NetworkTdxExt, Tdx},
-        tsm::{self, Source},
+        tsm::Source,
     },
     core::{pin::pin, time::Duration},
     futures::{FutureExt, future::BoxFuture},
@@ -110,20 +110,7 @@ pub struct JoinBuilder<'n> {
     manifest: Option<Manifest>,
     directory: Option<PathBuf>,
     addresses: Option<BTreeSet<SocketAddr>>,
-    source: Option<SharedSource>,
-}
-
-#[derive(Clone)]
-struct SharedSource(Arc<dyn Source>);
-
-impl Source for SharedSource {
-    fn platform(&self) -> Result<Platform, tsm::Error> {
-        self.0.platform()
-    }
-
-    fn evidence(&self, report_data: &[u8; 64]) -> Result<Vec<u8>, tsm::Error> {
-        self.0.evidence(report_data)
-    }
+    source: Option<Arc<dyn Source>>,
 }
 
 impl<'n> JoinBuilder<'n> {
@@ -153,7 +140,7 @@ impl<'n> JoinBuilder<'n> {
 
     /// Sets where quotes come from. Default: the kernel.
     pub fn with_source(mut self, source: impl Source) -> Self {
-        self.source = Some(SharedSource(Arc::new(source)));
+        self.source = Some(Arc::new(source));
         self
     }
 
@@ -168,7 +155,7 @@ impl<'n> JoinBuilder<'n> {
         }
         let mut tdx = network.tdx();
         if let Some(source) = self.source.clone() {
-            tdx = tdx.with_source(source);
+            tdx.issuer.source = source;
         }
         // A quote takes about a second.
         Ok(match Handle::current().runtime_flavor() {

@@ -301,7 +301,7 @@ pub(super) fn can_lose(groups: &Groups, me: &PeerId) -> u32 {
     let open = groups
         .overview()
         .into_iter()
-        .filter(|group| !*group.shared.ended.borrow());
+        .filter(|group| !group.shared.has_ended());
     open.map(|group| group.can_lose(me)).min().unwrap_or(0)
 }
 
@@ -337,7 +337,7 @@ async fn report(guest: &Guest, nonce: Digest) -> Result<Report, OrderError> {
                 .is_some_and(|stall| stall.needed_bytes.is_none()),
             commands: (!group.is_observer).then(|| status.last.into()),
         };
-        (status.role != Role::Stopped).then_some((*group.config.group_id(), report))
+        (status.role != Role::Stopped).then_some((*group.id(), report))
     });
     let mut groups: BTreeMap<_, _> = groups.collect();
     let register = groups
