@@ -4,17 +4,19 @@
 //! the declaring crate through `pub(crate)` associated functions.
 
 use {
-    crate::declaration::{Declaration, Grammar, Rule, Side},
-    proc_macro2::{Span, TokenStream},
+    crate::declaration::{Declaration, Grammar, Rule, Side, future_of, hygienic},
+    proc_macro2::TokenStream,
     quote::{format_ident, quote},
     syn::{
-        Ident, Type,
+        Type,
         parse::{ParseStream, Parser},
     },
 };
 
 const READER: Side = 0;
 const WRITER: Side = 1;
+
+const SHARED: &str = "readers and writers share their settings: omit the prefix";
 
 const GRAMMAR: Grammar = Grammar {
     what: "collection",
@@ -32,25 +34,13 @@ const GRAMMAR: Grammar = Grammar {
         ),
         (
             "secret",
-            Rule::Both {
-                unnamed: "with_secret",
-                named: [Err("readers and writers share one secret: omit the prefix"); 2],
-            },
+            Rule::Shared(
+                "with_secret",
+                "readers and writers share one secret: omit the prefix",
+            ),
         ),
-        (
-            "version",
-            Rule::Both {
-                unnamed: "with_version",
-                named: [Err("readers and writers share their settings: omit the prefix"); 2],
-            },
-        ),
-        (
-            "configure",
-            Rule::Both {
-                unnamed: "configure",
-                named: [Err("readers and writers share their settings: omit the prefix"); 2],
-            },
-        ),
+        ("version", Rule::Shared("with_version", SHARED)),
+        ("configure", Rule::Shared("configure", SHARED)),
     ],
 };
 
@@ -71,8 +61,7 @@ fn implementation(collection: &Declaration<Type>, side: Side) -> TokenStream {
         id,
         ..
     } = collection;
-    let cfgs = collection.cfgs();
-    let (impl_generics, type_generics, where_clause) = collection.generics.split_for_impl();
+
     let (trait_name, handle) = if side == READER {
         (format_ident!("CollectionReader"), format_ident!("Reader"))
     } else {
@@ -81,9 +70,8 @@ fn implementation(collection: &Declaration<Type>, side: Side) -> TokenStream {
     let open = format_ident!("{}", GRAMMAR.sides[side]);
     let online = format_ident!("online_{}", GRAMMAR.sides[side]);
     let opened_by = format_ident!("{}_with_config", GRAMMAR.sides[side]);
-    // Hygienic identifiers, which user expressions cannot refer to.
-    let network = Ident::new("network", Span::mixed_site());
-    let opened = Ident::new("opened", Span::mixed_site());
+    let network = hygienic("network");
+    let opened = hygienic("opened");
     let from_def = quote!(<#what as #facade::collections::CollectionFromDef>);
     let opened_type = quote!(#from_def::#handle);
     let id = id.as_ref().map(|id| id.tokens(facade, name));
@@ -98,68 +86,46 @@ fn implementation(collection: &Declaration<Type>, side: Side) -> TokenStream {
             #opened
         }
     };
-    let future = |of: TokenStream| {
-        quote! {
-            impl ::core::future::Future<Output = #of>
-                + ::core::marker::Send
-                + ::core::marker::Sync
-                + 'static
-        }
-    };
     if !collection.has(side) {
-        let future = future(opened_type.clone());
-        return quote! {
-            #(#cfgs)*
-            #[automatically_derived]
-            #[allow(dead_code)]
-            impl #impl_generics #name #type_generics #where_clause {
-                pub(crate) fn #open(#network: &#facade::Network) -> #opened_type {
-                    #open_body
-                }
-
-                pub(crate) fn #online(#network: &#facade::Network) -> #future {
-                    let #opened = Self::#open(#network);
-                    #online_body
-                }
-            }
-        };
-    }
-    let future = future(quote!(Self::#handle));
-    let client = (side == WRITER).then(|| {
-        quote! {
-            #(#cfgs)*
-            #[automatically_derived]
-            impl #impl_generics #facade::collections::client::CollectionClient
-                for #name #type_generics #where_clause
-            {
-                type Collection = #opened_type;
-
-                fn declaration() -> (#facade::collections::StoreId, #facade::collections::CollectionConfig) {
-                    (#id, #config)
-                }
-            }
-        }
-    });
-    quote! {
-        #client
-
-        #(#cfgs)*
-        #[automatically_derived]
-        impl #impl_generics #facade::collections::#trait_name
-            for #name #type_generics #where_clause
-        {
-            type #handle = #opened_type;
-
-            fn #open(#network: &#facade::Network) -> Self::#handle {
+        let future = future_of(&opened_type);
+        let items = quote! {
+            pub(crate) fn #open(#network: &#facade::Network) -> #opened_type {
                 #open_body
             }
 
-            fn #online(#network: &#facade::Network) -> #future {
-                let #opened = <Self as #facade::collections::#trait_name>::#open(#network);
+            pub(crate) fn #online(#network: &#facade::Network) -> #future {
+                let #opened = Self::#open(#network);
                 #online_body
             }
-        }
+        };
+        let attrs = quote!(#[automatically_derived] #[allow(dead_code)]);
+        return collection.inherent_impl(&attrs, &items);
     }
+    let client = (side == WRITER).then(|| {
+        let items = quote! {
+            type Collection = #opened_type;
+
+            fn declaration() -> (#facade::collections::StoreId, #facade::collections::CollectionConfig) {
+                (#id, #config)
+            }
+        };
+        collection.trait_impl(&quote!(#facade::collections::client::CollectionClient), &items)
+    });
+    let future = future_of(&quote!(Self::#handle));
+    let items = quote! {
+        type #handle = #opened_type;
+
+        fn #open(#network: &#facade::Network) -> Self::#handle {
+            #open_body
+        }
+
+        fn #online(#network: &#facade::Network) -> #future {
+            let #opened = <Self as #facade::collections::#trait_name>::#open(#network);
+            #online_body
+        }
+    };
+    let opener = collection.trait_impl(&quote!(#facade::collections::#trait_name), &items);
+    quote!(#client #opener)
 }
 
 /// Expands `collection!`. `input` is the path of the mosaik crate, a `;`, and the declaration.

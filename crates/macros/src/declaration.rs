@@ -12,7 +12,7 @@ use {
         generics,
         input::{Entry, IdExpr, facade, id_and_entries},
     },
-    proc_macro2::{TokenStream, TokenTree},
+    proc_macro2::{Span, TokenStream, TokenTree},
     quote::quote,
     syn::{
         Attribute, Expr, Generics, Ident, Token, Visibility,
@@ -47,6 +47,8 @@ pub(crate) enum Rule {
         unnamed: &'static str,
         named: [Result<&'static str, &'static str>; 2],
     },
+    /// Calls the method on both sides' builders, and refuses a prefix with this error.
+    Shared(&'static str, &'static str),
 }
 
 pub(crate) struct Call {
@@ -63,7 +65,7 @@ pub(crate) struct Declaration<What> {
     /// The only side to expose, or `None` for both.
     pub(crate) only: Option<Side>,
     pub(crate) name: Ident,
-    pub(crate) generics: Generics,
+    generics: Generics,
     pub(crate) what: What,
     pub(crate) id: Option<IdExpr>,
     calls: Vec<Call>,
@@ -94,6 +96,8 @@ impl Grammar {
                 return Err(error(format!("`{key}` is a {owner}-side config key")));
             }
             Some(Rule::Only(owner, method)) => (Some(*owner), method),
+            Some(Rule::Shared(_, why)) if named.is_some() => return Err(error((*why).to_owned())),
+            Some(Rule::Shared(method, _)) => (None, method),
             Some(Rule::Both { unnamed, .. }) if named.is_none() => (None, unnamed),
             Some(Rule::Both { named: methods, .. }) => {
                 let method = methods[named.unwrap_or_default()].as_ref();
@@ -143,9 +147,26 @@ impl<What> Declaration<What> {
         generics::definition(&self.attrs, &self.vis, &self.name, &self.generics)
     }
 
-    /// Returns the `#[cfg]` attributes, which must be repeated on each generated `impl`.
-    pub(crate) fn cfgs(&self) -> Vec<&Attribute> {
-        generics::cfgs(&self.attrs)
+    /// Generates an `impl` block for the declared type, with the declaration's `#[cfg]` attributes.
+    /// `of` is empty for an inherent block, and otherwise a trait's path followed by `for`.
+    fn block(&self, attrs: &TokenStream, of: &TokenStream, items: &TokenStream) -> TokenStream {
+        let (name, cfgs) = (&self.name, generics::cfgs(&self.attrs));
+        let (impl_generics, type_generics, where_clause) = self.generics.split_for_impl();
+        quote! {
+            #(#cfgs)*
+            #attrs
+            impl #impl_generics #of #name #type_generics #where_clause {
+                #items
+            }
+        }
+    }
+
+    pub(crate) fn trait_impl(&self, path: &TokenStream, items: &TokenStream) -> TokenStream {
+        self.block(&quote!(#[automatically_derived]), &quote!(#path for), items)
+    }
+
+    pub(crate) fn inherent_impl(&self, attrs: &TokenStream, items: &TokenStream) -> TokenStream {
+        self.block(attrs, &TokenStream::new(), items)
     }
 
     pub(crate) fn has(&self, side: Side) -> bool {
@@ -164,4 +185,19 @@ pub(crate) fn calls_of(calls: &[Call], side: Side) -> TokenStream {
     let calls = calls.filter(|call| call.side.is_none_or(|called| called == side));
     let calls = calls.map(|Call { method, value, .. }| quote!(.#method(#value)));
     quote!(#(#calls)*)
+}
+
+/// Returns a hygienic identifier, which user expressions cannot refer to.
+pub(crate) fn hygienic(name: &str) -> Ident {
+    Ident::new(name, Span::mixed_site())
+}
+
+/// Generates the return type of a function that waits for a handle to be online.
+pub(crate) fn future_of(handle: &TokenStream) -> TokenStream {
+    quote! {
+        impl ::core::future::Future<Output = #handle>
+            + ::core::marker::Send
+            + ::core::marker::Sync
+            + 'static
+    }
 }

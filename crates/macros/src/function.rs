@@ -4,11 +4,11 @@
 //! enforces it. Ticket requirements are part of the function's id, so both builders receive them.
 
 use {
-    crate::declaration::{Declaration, Grammar, Rule, Side},
-    proc_macro2::{Span, TokenStream},
-    quote::{format_ident, quote},
+    crate::declaration::{Declaration, Grammar, Rule, Side, future_of, hygienic},
+    proc_macro2::TokenStream,
+    quote::{ToTokens, format_ident, quote},
     syn::{
-        GenericArgument, Ident, PathArguments, Token, Type,
+        GenericArgument, PathArguments, Token, Type,
         parse::{Parse, ParseStream, Parser},
     },
 };
@@ -43,9 +43,9 @@ pub(crate) const GRAMMAR: Grammar = Grammar {
 
 /// `Request -> Answer`, or `Request -> Result<Answer, Error>`.
 pub(crate) struct Signature {
-    pub(crate) request: Type,
-    pub(crate) answer: Type,
-    pub(crate) error: Type,
+    request: Type,
+    answer: Type,
+    error: Type,
 }
 
 impl Parse for Signature {
@@ -62,6 +62,14 @@ impl Parse for Signature {
             answer,
             error,
         })
+    }
+}
+
+/// Generates the three type arguments of a caller or a handler.
+impl ToTokens for Signature {
+    fn to_tokens(&self, tokens: &mut TokenStream) {
+        let (request, answer, error) = (&self.request, &self.answer, &self.error);
+        tokens.extend(quote!(#request, #answer, #error));
     }
 }
 
@@ -96,11 +104,7 @@ fn result(returned: &Type) -> Option<(&Type, &Type)> {
 /// Generates the `FunctionDef`. Without an explicit id, derives one from the type names.
 fn definition(function: &Declaration<Signature>) -> TokenStream {
     let Declaration { facade, what, .. } = function;
-    let Signature {
-        request,
-        answer,
-        error,
-    } = what;
+    let (request, answer) = (&what.request, &what.answer);
     let id = if let Some(id) = &function.id {
         id.tokens(facade, &function.name)
     } else {
@@ -113,100 +117,69 @@ fn definition(function: &Declaration<Signature>) -> TokenStream {
             ]).named(#name)
         }
     };
-    quote!(#facade::functions::FunctionDef::<#request, #answer, #error>::with_function_id(#id))
+    quote!(#facade::functions::FunctionDef::<#what>::with_function_id(#id))
 }
 
 fn handler(function: &Declaration<Signature>) -> TokenStream {
-    let Declaration {
-        facade, name, what, ..
-    } = function;
-    let Signature {
-        request,
-        answer,
-        error,
-    } = what;
-    let cfgs = function.cfgs();
-    let (impl_generics, type_generics, where_clause) = function.generics.split_for_impl();
+    let Declaration { facade, what, .. } = function;
+    let (request, answer, error) = (&what.request, &what.answer, &what.error);
     let (definition, calls) = (definition(function), function.calls(HANDLER));
-    // Hygienic identifiers, which user expressions cannot refer to.
-    let network = Ident::new("network", Span::mixed_site());
-    let serve = Ident::new("serve", Span::mixed_site());
+    let network = hygienic("network");
+    let serve = hygienic("serve");
     // Type parameters are not hygienic, so use names unlikely to collide with the user's.
     let (function_type, future) = (format_ident!("__Serve"), format_ident!("__Answer"));
-    quote! {
-        #(#cfgs)*
-        #[automatically_derived]
-        impl #impl_generics #facade::functions::FunctionHandler
-            for #name #type_generics #where_clause
-        {
-            type Req = #request;
-            type Res = #answer;
-            type Err = #error;
-            type Handler = #facade::functions::Handler<#request, #answer, #error>;
+    let items = quote! {
+        type Req = #request;
+        type Res = #answer;
+        type Err = #error;
+        type Handler = #facade::functions::Handler<#what>;
 
-            fn handler<#function_type, #future>(
-                #network: &#facade::Network,
-                #serve: #function_type,
-            ) -> ::core::result::Result<Self::Handler, #facade::functions::handler::BuilderError>
-            where
-                #function_type: ::core::ops::Fn(
-                        Self::Req,
-                        #facade::functions::CallContext,
-                    ) -> #future
-                    + ::core::marker::Send
-                    + ::core::marker::Sync
-                    + 'static,
-                #future: ::core::future::Future<
-                        Output = ::core::result::Result<Self::Res, Self::Err>,
-                    > + ::core::marker::Send
-                    + 'static,
-            {
-                #network.functions().handler_of(#definition) #calls .serve(#serve)
-            }
+        fn handler<#function_type, #future>(
+            #network: &#facade::Network,
+            #serve: #function_type,
+        ) -> ::core::result::Result<Self::Handler, #facade::functions::handler::BuilderError>
+        where
+            #function_type: ::core::ops::Fn(
+                    Self::Req,
+                    #facade::functions::CallContext,
+                ) -> #future
+                + ::core::marker::Send
+                + ::core::marker::Sync
+                + 'static,
+            #future: ::core::future::Future<
+                    Output = ::core::result::Result<Self::Res, Self::Err>,
+                > + ::core::marker::Send
+                + 'static,
+        {
+            #network.functions().handler_of(#definition) #calls .serve(#serve)
         }
-    }
+    };
+    function.trait_impl(&quote!(#facade::functions::FunctionHandler), &items)
 }
 
 fn caller(function: &Declaration<Signature>) -> TokenStream {
-    let Declaration {
-        facade, name, what, ..
-    } = function;
-    let Signature {
-        request,
-        answer,
-        error,
-    } = what;
-    let cfgs = function.cfgs();
-    let (impl_generics, type_generics, where_clause) = function.generics.split_for_impl();
+    let Declaration { facade, what, .. } = function;
     let (definition, calls) = (definition(function), function.calls(CALLER));
-    let network = Ident::new("network", Span::mixed_site());
-    let opened = Ident::new("opened", Span::mixed_site());
-    quote! {
-        #(#cfgs)*
-        #[automatically_derived]
-        impl #impl_generics #facade::functions::FunctionCaller
-            for #name #type_generics #where_clause
-        {
-            type Caller = #facade::functions::Caller<#request, #answer, #error>;
+    let network = hygienic("network");
+    let opened = hygienic("opened");
+    let path = quote!(#facade::functions::FunctionCaller);
+    let future = future_of(&quote!(Self::Caller));
+    let items = quote! {
+        type Caller = #facade::functions::Caller<#what>;
 
-            fn caller(#network: &#facade::Network) -> Self::Caller {
-                #network.functions().caller_of(#definition) #calls .build()
-            }
+        fn caller(#network: &#facade::Network) -> Self::Caller {
+            #network.functions().caller_of(#definition) #calls .build()
+        }
 
-            fn online_caller(
-                #network: &#facade::Network,
-            ) -> impl ::core::future::Future<Output = Self::Caller>
-                + ::core::marker::Send
-                + ::core::marker::Sync
-                + 'static {
-                let #opened = <Self as #facade::functions::FunctionCaller>::caller(#network);
-                async move {
-                    #opened.when().online().await;
-                    #opened
-                }
+        fn online_caller(#network: &#facade::Network) -> #future {
+            let #opened = <Self as #path>::caller(#network);
+            async move {
+                #opened.when().online().await;
+                #opened
             }
         }
-    }
+    };
+    function.trait_impl(&path, &items)
 }
 
 /// Expands `function!`. The input is the crate's path (`$crate`), a `;`, and the declaration.

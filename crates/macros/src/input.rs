@@ -21,12 +21,6 @@ pub(crate) fn facade(input: ParseStream<'_>) -> syn::Result<TokenTree> {
 /// expression.
 pub(crate) struct IdExpr(pub(crate) Expr);
 
-impl Parse for IdExpr {
-    fn parse(input: ParseStream<'_>) -> syn::Result<Self> {
-        input.parse().map(Self)
-    }
-}
-
 impl IdExpr {
     /// Generates an expression of type `UniqueId`. Reports show the id as its literal, or else as
     /// the `declared` type.
@@ -92,7 +86,7 @@ pub(crate) fn id_and_entries(input: ParseStream<'_>) -> syn::Result<(Option<IdEx
             break;
         }
         if id.is_none() && entries.is_empty() && !Entry::is_next(input) {
-            id = Some(input.parse()?);
+            id = Some(IdExpr(input.parse()?));
         } else {
             entries.push(input.parse()?);
         }

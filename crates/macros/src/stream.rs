@@ -5,10 +5,10 @@
 //! the other side's builder receives the setting. Without a prefix, both sides enforce it.
 
 use {
-    crate::declaration::{Declaration, Grammar, Rule, Side},
-    proc_macro2::{Span, TokenStream},
+    crate::declaration::{Declaration, Grammar, Rule, Side, future_of, hygienic},
+    proc_macro2::{TokenStream, TokenTree},
     quote::{format_ident, quote},
-    syn::{Ident, Type, ext::IdentExt, parse::Parser},
+    syn::{Type, ext::IdentExt, parse::Parser},
 };
 
 pub(crate) const PRODUCER: Side = 0;
@@ -36,14 +36,7 @@ pub(crate) const GRAMMAR: Grammar = Grammar {
 
 /// Generates the trait implementation for the producer or the consumer.
 fn implementation(stream: &Declaration<Type>, side: Side) -> TokenStream {
-    let Declaration {
-        facade,
-        name,
-        what: datum,
-        ..
-    } = stream;
-    let cfgs = stream.cfgs();
-    let (impl_generics, type_generics, where_clause) = stream.generics.split_for_impl();
+    let (facade, datum) = (&stream.facade, &stream.what);
     let (trait_name, handle) = if side == PRODUCER {
         (format_ident!("StreamProducer"), format_ident!("Producer"))
     } else {
@@ -52,50 +45,37 @@ fn implementation(stream: &Declaration<Type>, side: Side) -> TokenStream {
     let open = format_ident!("{}", GRAMMAR.sides[side]);
     let online = format_ident!("online_{}", GRAMMAR.sides[side]);
     let body = opening(stream, side);
-    // Hygienic identifiers, which user expressions cannot refer to.
-    let network = Ident::new("network", Span::mixed_site());
-    let opened = Ident::new("opened", Span::mixed_site());
-    let when = Ident::new("when", Span::mixed_site());
+    let network = hygienic("network");
+    let opened = hygienic("opened");
+    let when = hygienic("when");
     // The generated future must be `Sync` even if the stream's item type is only `Send`. It
     // therefore holds the producer or consumer in a mutex, which is never locked.
-    let whole = quote!(<Self as #facade::streams::#trait_name>);
-    quote! {
-        #(#cfgs)*
-        #[automatically_derived]
-        impl #impl_generics #facade::streams::#trait_name for #name #type_generics #where_clause {
-            type #handle = #facade::streams::#handle<#datum>;
+    let path = quote!(#facade::streams::#trait_name);
+    let future = future_of(&quote!(Self::#handle));
+    let items = quote! {
+        type #handle = #facade::streams::#handle<#datum>;
 
-            fn #open(#network: &#facade::Network) -> Self::#handle {
-                #body
-            }
+        fn #open(#network: &#facade::Network) -> Self::#handle {
+            #body
+        }
 
-            fn #online(
-                #network: &#facade::Network,
-            ) -> impl ::core::future::Future<Output = Self::#handle>
-                + ::core::marker::Send
-                + ::core::marker::Sync
-                + 'static {
-                let #opened = #whole::#open(#network);
-                let #when = ::core::clone::Clone::clone(#opened.when());
-                let #opened = ::std::sync::Mutex::new(#opened);
-                async move {
-                    #when.online().await;
-                    ::std::sync::Mutex::into_inner(#opened)
-                        .expect("the mutex was never locked")
-                }
+        fn #online(#network: &#facade::Network) -> #future {
+            let #opened = <Self as #path>::#open(#network);
+            let #when = ::core::clone::Clone::clone(#opened.when());
+            let #opened = ::std::sync::Mutex::new(#opened);
+            async move {
+                #when.online().await;
+                ::std::sync::Mutex::into_inner(#opened).expect("the mutex was never locked")
             }
         }
-    }
+    };
+    stream.trait_impl(&path, &items)
 }
 
 /// Generates the expression that builds the producer or the consumer.
 fn opening(stream: &Declaration<Type>, side: Side) -> TokenStream {
-    let Declaration {
-        facade,
-        what: datum,
-        ..
-    } = stream;
-    let network = Ident::new("network", Span::mixed_site());
+    let (facade, datum) = (&stream.facade, &stream.what);
+    let network = hygienic("network");
     let stream_def = if let Some(id) = &stream.id {
         let id = id.tokens(facade, &stream.name);
         quote!(#facade::streams::StreamDef::<#datum>::with_stream_id(#id))
@@ -109,7 +89,13 @@ fn opening(stream: &Declaration<Type>, side: Side) -> TokenStream {
     if side == CONSUMER {
         return build;
     }
-    let opened = Ident::new("opened", Span::mixed_site());
+    new_or_existing(facade, &build)
+}
+
+/// Generates the expression that takes the producer from the result of `build`, even if the node
+/// has had that producer before.
+pub(crate) fn new_or_existing(facade: &TokenTree, build: &TokenStream) -> TokenStream {
+    let opened = hygienic("opened");
     quote! {
         match #build {
             ::core::result::Result::Ok(#opened) => #opened,

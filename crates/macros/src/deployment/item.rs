@@ -6,12 +6,12 @@
 
 use {
     crate::{
-        declaration::{Call, Grammar, calls_of},
+        declaration::{Call, Grammar, calls_of, hygienic},
         function::{self, CALLER, HANDLER, Signature},
         input::Entry,
         stream::{self, CONSUMER, PRODUCER},
     },
-    proc_macro2::{Literal, Span, TokenStream, TokenTree},
+    proc_macro2::{Literal, TokenStream, TokenTree},
     quote::quote,
     syn::{
         Attribute, Error, Expr, Ident, Token, Type, Visibility,
@@ -141,8 +141,7 @@ impl Item {
         let Kind::Function(signature) = &self.kind else {
             return quote!(());
         };
-        let types = types(signature);
-        quote!(::std::sync::Arc<::std::sync::OnceLock<#facade::functions::Caller<#types>>>)
+        quote!(::std::sync::Arc<::std::sync::OnceLock<#facade::functions::Caller<#signature>>>)
     }
 
     /// Generates the method of the users' handles and that of the server.
@@ -155,18 +154,14 @@ impl Item {
     ) -> [TokenStream; 2] {
         let Self { docs, name, .. } = self;
         let surface = quote!(self.binding().surface());
-        let network = Ident::new("network", Span::mixed_site());
+        let network = hygienic("network");
         let producer = |datum: &Type| {
             let calls = calls_of(&self.calls, PRODUCER);
-            let opened = Ident::new("opened", Span::mixed_site());
+            let build = quote!(#surface.producer::<#datum>(#index) #calls .build());
+            let opened = stream::new_or_existing(facade, &build);
             let method = quote! {
                 #[must_use] #vis fn #name(&self) -> #facade::streams::Producer<#datum> {
-                    match #surface.producer::<#datum>(#index) #calls .build() {
-                        ::core::result::Result::Ok(#opened)
-                        | ::core::result::Result::Err(
-                            #facade::streams::producer::BuilderError::AlreadyExists(#opened),
-                        ) => #opened,
-                    }
+                    #opened
                 }
             };
             ("Returns this node's producer of the stream.", method)
@@ -198,17 +193,16 @@ impl Item {
         };
         let methods = match &self.kind {
             Kind::Function(signature) => {
-                let types = types(signature);
                 let [calling, serving] = [CALLER, HANDLER].map(|side| calls_of(&self.calls, side));
                 let caller = quote! {
-                    #[must_use] #vis fn #name(&self) -> #facade::functions::Caller<#types> {
+                    #[must_use] #vis fn #name(&self) -> #facade::functions::Caller<#signature> {
                         ::core::clone::Clone::clone(
                             self.#cache.get_or_init(|| #surface.caller(#index) #calling .build()),
                         )
                     }
                 };
                 let handler = quote! {
-                    #vis fn #name(&self) -> #facade::functions::handler::Builder<'_, #types> {
+                    #vis fn #name(&self) -> #facade::functions::handler::Builder<'_, #signature> {
                         #surface.handler(#index) #serving
                     }
                 };
@@ -227,13 +221,4 @@ impl Item {
             quote!(#(#docs)* #[doc = ""] #[doc = #doc] #method)
         })
     }
-}
-
-fn types(signature: &Signature) -> TokenStream {
-    let Signature {
-        request,
-        answer,
-        error,
-    } = signature;
-    quote!(#request, #answer, #error)
 }

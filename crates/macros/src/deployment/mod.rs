@@ -6,9 +6,9 @@
 mod item;
 
 use {
-    crate::{generics, input::facade},
+    crate::{declaration::hygienic, generics, input::facade},
     item::Item,
-    proc_macro2::{Literal, Span, TokenStream, TokenTree},
+    proc_macro2::{Literal, TokenStream, TokenTree},
     quote::{format_ident, quote},
     syn::{
         Attribute, Error, Expr, Ident, Token, Type, Visibility,
@@ -99,8 +99,7 @@ pub(crate) fn expand(input: TokenStream) -> syn::Result<TokenStream> {
     let server_doc = format!(
         "Serves a deployment of [`{name}`], which is advertised until the last clone is dropped."
     );
-    // A hygienic identifier, which user expressions cannot refer to.
-    let spec = Ident::new("config", Span::mixed_site());
+    let spec = hygienic("config");
     let surface = items.iter().map(|item| item.entry(&facade, &config, &spec));
     // Field 0 of the handles is the binding, and field `n + 1` belongs to item `n`.
     let caches = items.iter().map(|item| item.cache(&facade));
