@@ -259,6 +259,13 @@ impl CollectionConfig {
         self
     }
 
+    pub(super) const fn secret_digest(&self) -> Option<Digest> {
+        match self.secret {
+            GroupSecret::Some(secret) => Some(secret),
+            GroupSecret::None | GroupSecret::Empty => None,
+        }
+    }
+
     pub(super) const fn has_secret(&self) -> bool {
         !matches!(self.secret, GroupSecret::None)
     }

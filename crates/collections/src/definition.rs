@@ -2,8 +2,9 @@
 
 use {
     super::{CollectionConfig, StoreId},
-    core::{fmt, future::Future, marker::PhantomData},
+    core::{future::Future, marker::PhantomData},
     mosaik_node::Network,
+    mosaik_peers::util::impl_debug,
 };
 
 /// Opens readers of one collection. Implemented by the types that `collection!` declares.
@@ -113,13 +114,7 @@ macro_rules! definition {
 
         impl<C: CollectionFromDef> Copy for $name<C> {}
 
-        impl<C: CollectionFromDef> fmt::Debug for $name<C> {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.debug_struct(stringify!($name))
-                    .field("store_id", &self.store_id)
-                    .finish_non_exhaustive()
-            }
-        }
+        impl_debug! { [C: CollectionFromDef] $name<C> { store_id, .. } }
     };
 }
 

@@ -70,7 +70,6 @@ pub struct Description {
 }
 
 /// Receives the blueprint of a described collection, whatever its kind.
-#[doc(hidden)]
 pub trait Visitor {
     type Output;
 
@@ -92,10 +91,7 @@ impl Opening {
             types: self.seeded.as_ref().unwrap_or(&self.types).clone(),
             order: self.order,
             consensus: config.consensus.clone(),
-            secret: match config.secret {
-                GroupSecret::Some(secret) => Some(secret),
-                GroupSecret::None | GroupSecret::Empty => None,
-            },
+            secret: config.secret_digest(),
             tickets: signatures(&config.tickets),
             writer_tickets: signatures(&config.writer_tickets),
             predecessors: self.predecessors(),

@@ -156,29 +156,9 @@ impl<T> fmt::Debug for Error<T> {
 impl<T> Error<T> {
     /// Returns the item being written, if the error contains it.
     pub fn into_item(self) -> Option<T> {
-        match self {
-            Self::Offline(item)
-            | Self::Encoding(item, _)
-            | Self::Unknown(item)
-            | Self::TooLarge { item, .. }
-            | Self::Overloaded(item)
-            | Self::OtherType(item, _)
-            | Self::NotAllowed(item)
-            | Self::Unreadable(item, _)
-            | Self::UnknownFields { item, .. }
-            | Self::UnreadableByMember(item, _)
-            | Self::Displaced(item)
-            | Self::Fenced(item)
-            | Self::OutdatedMember(item, _)
-            | Self::Invalid(item, _)
-            | Self::NotKept(item, _)
-            | Self::Migrated(item, _)
-            | Self::MigrationFailed(item, _)
-            | Self::Full(item)
-            | Self::Denied(item, _)
-            | Self::Halted(item, _) => Some(item),
-            Self::NetworkDown | Self::LeaseEnded => None,
-        }
+        let mut found = None;
+        self.map(|item| found = Some(item));
+        found
     }
 
     pub(super) fn map<U>(self, of: impl FnOnce(T) -> U) -> Error<U> {
@@ -300,7 +280,11 @@ impl Error<()> {
 }
 
 /// Another program has opened the collection with incompatible types.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "another program has opened the collection as {:?}, which does not match {:?}: {}",
+    self.theirs(), self.ours(), self.differences()
+)]
 pub struct Mismatch(pub(super) Arc<(String, String, String)>);
 
 impl Mismatch {
@@ -329,19 +313,6 @@ impl Mismatch {
         &self.0.2
     }
 }
-
-impl fmt::Display for Mismatch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (ours, theirs, why) = &*self.0;
-        write!(
-            f,
-            "another program has opened the collection as {theirs:?}, which does not match {ours:?}: \
-             {why}"
-        )
-    }
-}
-
-impl core::error::Error for Mismatch {}
 
 /// The reason a write was rejected before submission.
 #[derive(Clone, Debug)]
@@ -391,4 +362,12 @@ impl WriteRejection {
 
 pub(super) fn invalid(reason: impl fmt::Display) -> Error<()> {
     Error::Invalid((), reason.to_string())
+}
+
+/// Fails if a key, a value or an operation has more than `max` bytes.
+pub(super) const fn check_size(bytes: usize, max: usize) -> Result<(), WriteRejection> {
+    if bytes > max {
+        return Err(WriteRejection::TooLarge { bytes, max });
+    }
+    Ok(())
 }

@@ -1,7 +1,7 @@
 //! The [`Value`], [`Key`] and [`OrderedKey`] traits, and their encoding.
 
 use {
-    super::error::WriteRejection,
+    super::error::{WriteRejection, check_size},
     bytes::{Bytes, BytesMut},
     core::hash::Hash,
     mosaik_peers::primitives::{Datum, encoding::DecodeError},
@@ -92,10 +92,7 @@ impl Encoded {
                 WriteRejection::Encoding(error)
             })?;
         let written = &self.bytes[start..];
-        if written.len() > max {
-            let bytes = written.len();
-            return Err(WriteRejection::TooLarge { bytes, max });
-        }
+        check_size(written.len(), max)?;
         // Reject a value that cannot be decoded from its own encoding, as no node could read it.
         D::reads_back(written).map_err(|why| {
             warn!(%why, "a value cannot be read back from its own bytes");

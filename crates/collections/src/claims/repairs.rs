@@ -6,7 +6,7 @@ use {
         remote::{Listing, Remote},
         replicated::Replicated,
         state::{Item, Queue, QueueOperation, Raw, Repair},
-        wire::{STANDING, Selection},
+        wire::{STANDING, Scan, Selection},
     },
     futures::{StreamExt, TryStreamExt, future::try_join_all},
     mosaik_peers::util::progress::DELAY_TOO_LONG,
@@ -129,7 +129,11 @@ impl Remote {
             Ok(Some((decode(item.key())?, Progress::of(standing))))
         };
         let malformed = || Error::Invalid((), "the server's list of jobs is malformed".to_owned());
-        let jobs = self.list_standings(read);
+        let scan = Scan {
+            wants_standings: true,
+            ..Scan::new(Selection::All, false)
+        };
+        let jobs = self.scan(scan, read);
         jobs.map(move |job| job?.ok_or_else(malformed)).boxed()
     }
 }

@@ -86,22 +86,15 @@ impl<'q, P: OrderedKey, K: Key, V: Value> Search<'q, P, K, V> {
                 Err(error) => return Err(error),
             }
         }
-        Ok(Self::new(owner, terms, work).await?.map(|(claim, _)| claim))
-    }
-
-    fn new(
-        owner: Owner<'q>,
-        terms: Terms,
-        work: impl FnOnce(Arc<AtomicBool>) -> BoxFuture<'static, Outcome<P, K, V>>,
-    ) -> Self {
         let has_submitted = Arc::default();
         let work = Box::new(maybe_done(work(Arc::clone(&has_submitted))));
-        Self {
+        let search = Self {
             owner,
             terms,
             work: Some(SyncWrapper::new(work)),
             has_submitted,
-        }
+        };
+        Ok(search.await?.map(|(claim, _)| claim))
     }
 
     /// Takes over the oldest parked search with these terms.

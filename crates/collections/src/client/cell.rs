@@ -20,16 +20,9 @@ pub struct CellClient<T: Value> {
 }
 
 client!(open [T: Value] Cell<T> => CellClient<T>);
-client!(content [T: Value] CellClient<T>);
+client!(typed [T: Value] CellClient<T>);
 
 impl<T: Value> CellClient<T> {
-    const fn of(remote: Remote) -> Self {
-        Self {
-            remote,
-            types: PhantomData,
-        }
-    }
-
     /// Returns the value, if there is one.
     pub async fn get(&self) -> Result<Option<T>, Error<()>> {
         let item = self.remote.get(&[]).await?;

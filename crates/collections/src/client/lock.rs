@@ -4,6 +4,7 @@ use {
     super::client,
     crate::{
         Error, Guard, Lock, Locks, MAX_KEY_BYTES,
+        error::check_size,
         locks::target::LockTarget,
         remote::Remote,
         types::lock::{Attempt, DEFAULT_LEASE, LockLease, MIN_LEASE},
@@ -17,19 +18,41 @@ use {
 };
 
 fn attempt(remote: &Remote, name: Option<&[u8]>, lease: Duration) -> Result<Attempt, Error<()>> {
-    if let Some(name) = name.filter(|name| name.len() > MAX_KEY_BYTES) {
-        return Err(Error::TooLarge {
-            item: (),
-            bytes: name.len(),
-            max: MAX_KEY_BYTES,
-        });
-    }
+    check_size(name.map_or(0, <[u8]>::len), MAX_KEY_BYTES)?;
     Ok(Attempt::new(
         LockTarget::Remote(remote.clone(), name.map(Bytes::copy_from_slice)),
         remote.local(),
         lease,
     )
     .with_id(remote.lease_id))
+}
+
+/// Generates the methods that both clients of locks share.
+macro_rules! leased {
+    () => {
+        const fn of(remote: Remote) -> Self {
+            Self {
+                remote,
+                lease: DEFAULT_LEASE,
+            }
+        }
+
+        /// Sets the lease of this handle's guards: 10 s by default, and at least 1 s.
+        #[must_use]
+        pub fn with_lease(mut self, lease: Duration) -> Self {
+            self.lease = lease.max(MIN_LEASE);
+            self
+        }
+
+        /// Returns a handle for one claim or one call of `settle`. Dropping such a guard does not
+        /// release the lock, because a repeat may hold it.
+        #[doc(hidden)]
+        #[must_use]
+        pub fn with_lease_id(mut self, id: Option<LeaseId>) -> Self {
+            self.remote.lease_id = id;
+            self
+        }
+    };
 }
 
 /// A [`Lock`] without a replica. The client renews its own leases, so they end when it dies.
@@ -43,28 +66,7 @@ client!(open [] Lock => LockClient);
 client!([] LockClient);
 
 impl LockClient {
-    const fn of(remote: Remote) -> Self {
-        Self {
-            remote,
-            lease: DEFAULT_LEASE,
-        }
-    }
-
-    /// Sets the lease of this handle's guards: 10 s by default, and at least 1 s.
-    #[must_use]
-    pub fn with_lease(mut self, lease: Duration) -> Self {
-        self.lease = lease.max(MIN_LEASE);
-        self
-    }
-
-    /// Returns a handle for one claim or one call of `settle`. Dropping such a guard does not
-    /// release the lock, because a repeat may hold it.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_lease_id(mut self, id: Option<LeaseId>) -> Self {
-        self.remote.lease_id = id;
-        self
-    }
+    leased!();
 
     /// Waits for its turn, and then acquires the lock. See [`Lock::acquire`].
     pub async fn acquire(&self) -> Result<Guard, Error<()>> {
@@ -80,10 +82,7 @@ impl LockClient {
     /// still held.
     #[doc(hidden)]
     pub async fn settle(&self, lease: &LockLease, action: &Action) -> Result<bool, Error<()>> {
-        let target = LockTarget::Remote(self.remote.clone(), None);
-        lease
-            .settle(action, target.with_id(self.remote.lease_id))
-            .await
+        lease.settle(action, &self.remote, None).await
     }
 
     /// Returns the node that holds the lock.
@@ -107,28 +106,7 @@ client!(open [] Locks => LocksClient);
 client!([] LocksClient);
 
 impl LocksClient {
-    const fn of(remote: Remote) -> Self {
-        Self {
-            remote,
-            lease: DEFAULT_LEASE,
-        }
-    }
-
-    /// Sets the lease of this handle's guards: 10 s by default, and at least 1 s.
-    #[must_use]
-    pub fn with_lease(mut self, lease: Duration) -> Self {
-        self.lease = lease.max(MIN_LEASE);
-        self
-    }
-
-    /// Returns a handle for one claim or one call of `settle`. Dropping such a guard does not
-    /// release the lock, because a repeat may hold it.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_lease_id(mut self, id: Option<LeaseId>) -> Self {
-        self.remote.lease_id = id;
-        self
-    }
+    leased!();
 
     /// Waits for its turn, and then acquires the lock. See [`Lock::acquire`].
     pub async fn acquire(&self, name: impl AsRef<[u8]>) -> Result<Guard, Error<()>> {
@@ -152,9 +130,6 @@ impl LocksClient {
         lease: &LockLease,
         action: &Action,
     ) -> Result<bool, Error<()>> {
-        let target = LockTarget::Remote(self.remote.clone(), Some(Bytes::copy_from_slice(name)));
-        lease
-            .settle(action, target.with_id(self.remote.lease_id))
-            .await
+        lease.settle(action, &self.remote, Some(name)).await
     }
 }

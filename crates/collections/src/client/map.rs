@@ -7,12 +7,13 @@ use {
         error::WriteRejection,
         reading::{replacing::Exchange, try_key, unreadable::Place},
         remote::{Listing, Remote, Watch, unreadable},
-        state::{self, Entry, Item, KeyedOperation, Raw, timers::millis},
+        state::{self, Item, KeyedOperation, Raw, timers::millis},
         types::map::{Conflicts, entry, exchange_at},
         value::Encoded,
         wire::Selection,
     },
     core::{marker::PhantomData, time::Duration},
+    futures::future::Either,
 };
 
 /// Generates the methods that maps and sets share.
@@ -98,16 +99,9 @@ pub struct MapClient<K: Key, V: Value> {
 }
 
 client!(open [K: Key, V: Value] Map<K, V> => MapClient<K, V>);
-client!(content [K: Key, V: Value] MapClient<K, V>);
+client!(typed [K: Key, V: Value] MapClient<K, V>);
 
 impl<K: Key, V: Value> MapClient<K, V> {
-    const fn of(remote: Remote) -> Self {
-        Self {
-            remote,
-            types: PhantomData,
-        }
-    }
-
     fn entry(remote: &Remote, item: &Item) -> Result<(K, V), Unreadable> {
         Ok((
             try_key(item.key())?,
@@ -150,10 +144,7 @@ impl<K: Key, V: Value> MapClient<K, V> {
 
     async fn put(&self, key: &K, value: &V, ttl: Option<u64>) -> Result<Version, Error<()>> {
         let encoded = Encoded::default().key(key)?.value(value)?;
-        let operation = KeyedOperation::Insert(Entry {
-            ttl,
-            ..entry(&encoded, 0)
-        });
+        let operation = KeyedOperation::Insert(entry(&encoded, 0, ttl));
         self.remote
             .replace::<V>(&[encoded.nth(0)], Self::check_replaced, operation)
             .await
@@ -185,7 +176,7 @@ impl<K: Key, V: Value> MapClient<K, V> {
                 all.key(&key)?.value(&value)
             })?;
         let entries = (0..encoded.iter().count() / 2)
-            .map(|nth| entry(&encoded, nth))
+            .map(|nth| entry(&encoded, nth, None))
             .collect();
         let keys: Vec<_> = encoded.iter().step_by(2).collect();
         self.remote
@@ -239,7 +230,7 @@ impl<K: Key, V: Value> MapClient<K, V> {
 
     /// Starts an atomic, conditional [`Transaction`].
     pub fn transaction(&self) -> Transaction<K, V> {
-        Transaction::remote(self.remote.clone())
+        Transaction::new(Either::Right(self.remote.clone()))
     }
 }
 

@@ -25,7 +25,8 @@ fn encode_key<K: Key, Q: ToOwned<Owned = K> + ?Sized>(key: &Q) -> Result<Encoded
 }
 
 /// Generates what clients share. A client has the field `remote`. The `open` form adds the
-/// constructors to the collection's type, and the `content` form the methods that locks lack.
+/// constructors to the collection's type, and the `content` form the methods that locks lack. The
+/// `typed` form is `content` for a client whose only other field is `types`.
 macro_rules! client {
     (open [$($generics:tt)*] $collection:ty => $client:ty) => {
         impl<$($generics)*> $collection {
@@ -50,6 +51,15 @@ use crate::replicated::Typed;
 
             fn open_client(network: &mosaik_node::Network, store_id: $crate::StoreId, config: $crate::CollectionConfig) -> $client {
                 Self::client_with_config(network, store_id, config)
+            }
+        }
+    };
+    (typed [$($generics:tt)*] $client:ty) => {
+        client!(content [$($generics)*] $client);
+
+        impl<$($generics)*> $client {
+            const fn of(remote: Remote) -> Self {
+                Self { remote, types: PhantomData }
             }
         }
     };

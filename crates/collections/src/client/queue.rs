@@ -39,16 +39,9 @@ pub struct QueueClient<P: OrderedKey, K: Key, V: Value> {
 }
 
 client!(open [P: OrderedKey, K: Key, V: Value, const CAP: u64] PriorityQueue<P, K, V, CAP> => QueueClient<P, K, V>);
-client!(content [P: OrderedKey, K: Key, V: Value] QueueClient<P, K, V>);
+client!(typed [P: OrderedKey, K: Key, V: Value] QueueClient<P, K, V>);
 
 impl<P: OrderedKey, K: Key, V: Value> QueueClient<P, K, V> {
-    const fn of(remote: Remote) -> Self {
-        Self {
-            remote,
-            types: PhantomData,
-        }
-    }
-
     /// Returns the value of the job with this key.
     pub async fn get<Q: ToOwned<Owned = K> + ?Sized>(
         &self,

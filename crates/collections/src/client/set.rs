@@ -6,7 +6,7 @@ use {
         Error, Key, Set, Version,
         reading::try_key,
         remote::{Listing, Remote, Watch},
-        state::{Entry, KeyedOperation, Raw, timers::millis},
+        state::{KeyedOperation, Raw, timers::millis},
         types::set::entry,
         value::Encoded,
         wire::Selection,
@@ -22,16 +22,9 @@ pub struct SetClient<K: Key> {
 }
 
 client!(open [K: Key] Set<K> => SetClient<K>);
-client!(content [K: Key] SetClient<K>);
+client!(typed [K: Key] SetClient<K>);
 
 impl<K: Key> SetClient<K> {
-    const fn of(remote: Remote) -> Self {
-        Self {
-            remote,
-            types: PhantomData,
-        }
-    }
-
     /// Returns `true` if the set has this value.
     pub async fn contains<Q: ToOwned<Owned = K> + ?Sized>(
         &self,
@@ -54,18 +47,17 @@ impl<K: Key> SetClient<K> {
 
     /// Adds a value. [`Version::applied`] tells whether it was new.
     pub async fn insert(&self, value: K) -> Result<Version, Error<()>> {
+        let key = encode_key(&value)?;
         self.remote
-            .write(KeyedOperation::Insert(entry(encode_key(&value)?.last())))
+            .write(KeyedOperation::Insert(entry(key.last(), None)))
             .await
     }
 
     /// Adds a value that expires, see [`Set::insert_with_ttl`].
     pub async fn insert_with_ttl(&self, value: K, ttl: Duration) -> Result<Version, Error<()>> {
+        let key = encode_key(&value)?;
         self.remote
-            .write(KeyedOperation::Insert(Entry {
-                ttl: Some(millis(ttl)),
-                ..entry(encode_key(&value)?.last())
-            }))
+            .write(KeyedOperation::Insert(entry(key.last(), Some(ttl))))
             .await
     }
 
@@ -74,7 +66,7 @@ impl<K: Key> SetClient<K> {
         let values = values
             .into_iter()
             .try_fold(Encoded::default(), |all, value| all.key(&value))?;
-        let operation = KeyedOperation::Extend(values.iter().map(entry).collect());
+        let operation = KeyedOperation::Extend(values.iter().map(|key| entry(key, None)).collect());
         self.remote.write(operation).await
     }
 

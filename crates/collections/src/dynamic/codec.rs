@@ -4,7 +4,7 @@ use {
     super::CollectionType,
     crate::{
         Error, MAX_KEY_BYTES, MAX_VALUE_BYTES, Unreadable,
-        error::invalid,
+        error::{check_size, invalid},
         reading::{ContentAccess, unreadable::Place},
         state::{Item, Schema, State},
         value::RawKey,
@@ -23,14 +23,8 @@ use {
 pub(super) type Pair = [Bytes; 2];
 
 pub(super) fn within(bytes: Bytes, max: usize) -> Result<Bytes, Error<()>> {
-    match bytes.len() {
-        len if len <= max => Ok(bytes),
-        bytes => Err(Error::TooLarge {
-            item: (),
-            bytes,
-            max,
-        }),
-    }
+    check_size(bytes.len(), max)?;
+    Ok(bytes)
 }
 
 /// The types of a collection, as far as a handle knows them without the content.

@@ -80,13 +80,7 @@ macro_rules! dynamic_handle {
             $crate::replicated::lifecycle::lifecycle!(writer);
         }
 
-        impl core::fmt::Debug for $name {
-            fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-                f.debug_struct(stringify!($name))
-                    .field("group", &self.group_id())
-                    .finish_non_exhaustive()
-            }
-        }
+        mosaik_peers::util::impl_debug! { $name { group: .group_id(), .. } }
     };
 }
 

@@ -56,7 +56,6 @@ fn key_prefix(key: &[u8]) -> u128 {
 }
 
 /// How the entries of a kind of collection are taken out of one state, and put into another.
-#[doc(hidden)]
 pub trait Export: State {
     /// Returns the items in an order that is the same on every node.
     fn in_order(&self) -> Vec<&Item> {

@@ -18,7 +18,6 @@ type Items<'a> = Box<dyn Iterator<Item = &'a Item> + Send + 'a>;
 
 /// A collection's state, as clients read it. The defaults are for the kinds to which a method does
 /// not apply.
-#[doc(hidden)]
 pub trait Served: Export {
     const IS_LOCK: bool = false;
 

@@ -229,6 +229,10 @@ impl<S: State> Store<S> {
         changes.last()?.items()[1].cloned()
     }
 
+    pub(crate) fn full_content(&self) -> FullContent<S> {
+        self.after(None).expect_err("nothing has been seen")
+    }
+
     /// Returns the changes after the `(version, epoch)` that a watcher has seen. If they are not
     /// available, returns a copy of the whole collection as the error.
     pub(crate) fn after(&self, seen: Option<(u64, u64)>) -> Result<Vec<Step>, FullContent<S>> {

@@ -2,13 +2,11 @@
 
 use {
     crate::{CollectionConfig, description::Description},
-    mosaik_groups::secrets::GroupSecret,
     mosaik_peers::tickets::TicketValidator,
     mosaik_primitives::Digest,
 };
 
 /// What a node needs to read a collection.
-#[doc(hidden)]
 pub struct Readers {
     secret: Option<Digest>,
     /// The signatures of the validators.
@@ -36,10 +34,7 @@ impl CollectionConfig {
 
     fn readers(&self) -> Readers {
         Readers {
-            secret: match self.secret {
-                GroupSecret::Some(secret) => Some(secret),
-                GroupSecret::None | GroupSecret::Empty => None,
-            },
+            secret: self.secret_digest(),
             tickets: self
                 .tickets
                 .iter()
@@ -50,7 +45,7 @@ impl CollectionConfig {
 }
 
 impl Description {
-    #[doc(hidden)]
+    /// Returns what a node needs to read the described collection.
     pub fn readers(&self) -> Readers {
         Readers {
             secret: self.secret,

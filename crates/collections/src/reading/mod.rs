@@ -82,7 +82,6 @@ impl Reader {
 
 /// A handle's access to the content, which needs no group. A client's store has only the types.
 #[derive(Clone)]
-#[doc(hidden)]
 pub struct ContentAccess<S> {
     pub store: Arc<Store<S>>,
     pub(super) reader: Arc<Reader>,

@@ -9,7 +9,7 @@ use {
     super::{ContentAccess, unreadable::Place},
     crate::{
         MAX_VALUE_BYTES, Value,
-        error::WriteRejection,
+        error::{WriteRejection, check_size},
         state::{Fingerprint, Item, State},
         value::Encoded,
     },
@@ -191,14 +191,11 @@ impl<S: State> ContentAccess<S> {
         let Some(original) = original else {
             return Ok(new);
         };
-        match self.with_unknown::<V>(original, &new)? {
-            None => Ok(new),
-            Some(merged) if merged.len() > MAX_VALUE_BYTES => Err(WriteRejection::TooLarge {
-                bytes: merged.len(),
-                max: MAX_VALUE_BYTES,
-            }),
-            Some(merged) => Ok(merged.into()),
-        }
+        let Some(merged) = self.with_unknown::<V>(original, &new)? else {
+            return Ok(new);
+        };
+        check_size(merged.len(), MAX_VALUE_BYTES)?;
+        Ok(merged.into())
     }
 
     /// Adds the unknown fields of `original` to the encoded `new`. Returns `None` if there are

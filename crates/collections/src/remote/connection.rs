@@ -146,6 +146,11 @@ impl Connection {
             .map_err(|_| Fault::Offline)
     }
 
+    fn own_service(&self) -> Result<Arc<service::Service>, Fault> {
+        let service = self.site.services.get(self.config.group_id());
+        service.ok_or(Fault::Offline)
+    }
+
     fn as_client(&self, history: Option<Stamp>) -> service::Sender {
         service::Sender {
             peer: self.site.discovery.my_info(),
@@ -240,11 +245,7 @@ impl Connection {
         let witness = self.witness.lock().filter(|_| takes_notice);
         let class = request.class();
         let mut reply = if server == self.local() {
-            let service = self
-                .site
-                .services
-                .get(self.config.group_id())
-                .ok_or(Fault::Offline)?;
+            let service = self.own_service()?;
             service
                 .reply(
                     &self.site,
@@ -352,11 +353,7 @@ impl Connection {
             .since
             .filter(|since| since.history == history_mark(history));
         if server == self.local() {
-            let service = self
-                .site
-                .services
-                .get(self.config.group_id())
-                .ok_or(Fault::Offline)?;
+            let service = self.own_service()?;
             let pages = service.scan(Arc::clone(&self.site), scan, self.as_client(history));
             return Ok((pages, history));
         }

@@ -12,6 +12,7 @@ mod streams;
 use {
     super::{
         Error, Token, Unreadable, Version,
+        error::{WriteRejection, check_size},
         machine::{Served, Store},
         reading::{ContentAccess, Reader},
         replicated::{Blueprint, Role},
@@ -219,11 +220,8 @@ impl Remote {
 
     pub(crate) fn with_timeout(&self, timeout: Duration) -> Self {
         Self {
-            access: self.access.clone(),
             batcher: Arc::new(self.batcher.with_timeout(timeout)),
-            write_id: self.write_id,
-            lease_id: self.lease_id,
-            replacing: self.replacing.clone(),
+            ..self.clone()
         }
     }
 
@@ -348,31 +346,25 @@ impl Remote {
         claim: Option<(u64, Bytes, Option<Stamp>)>,
         wants_item: bool,
     ) -> impl Future<Output = Result<Answer, Error<()>>> + Send + Sync + use<> {
-        let sent = match operation {
-            Ok(encoded) if encoded.len() > MAX_OPERATION_BYTES => Err(Error::TooLarge {
-                item: (),
-                bytes: encoded.len(),
-                max: MAX_OPERATION_BYTES,
-            }),
-            Ok(encoded) => {
-                let write = Write {
-                    author: self.author(),
-                    operation: encoded.into(),
-                    id: if claim.is_some() {
-                        self.lease_id.map(LeaseId::bytes)
-                    } else {
-                        self.write_id
-                    },
-                    known_types: self.replacing.as_ref().map(|replacing| replacing.stamp),
-                    tag: None,
-                    claimed_in: claim.as_ref().and_then(|(.., history)| *history),
-                    claim: claim.map(|(number, key, _)| (number, key)),
-                    wants_item,
-                };
-                Ok(self.batcher.send_replacing(write, self.replacing.clone()))
-            }
-            Err(error) => Err(Error::Encoding((), error)),
-        };
+        let encoded = operation.map_err(WriteRejection::Encoding);
+        let sent = encoded.and_then(|encoded| {
+            check_size(encoded.len(), MAX_OPERATION_BYTES)?;
+            let write = Write {
+                author: self.author(),
+                operation: encoded.into(),
+                id: if claim.is_some() {
+                    self.lease_id.map(LeaseId::bytes)
+                } else {
+                    self.write_id
+                },
+                known_types: self.replacing.as_ref().map(|replacing| replacing.stamp),
+                tag: None,
+                claimed_in: claim.as_ref().and_then(|(.., history)| *history),
+                claim: claim.map(|(number, key, _)| (number, key)),
+                wants_item,
+            };
+            Ok(self.batcher.send_replacing(write, self.replacing.clone()))
+        });
         let replacing = self.replacing.clone();
         async move {
             let answer = sent?.await;

@@ -6,7 +6,7 @@ use {
     crate::{
         Change, Error, Unreadable,
         state::Item,
-        wire::{self, Fault, Part, Scan, Selection, Since, Window, unpack},
+        wire::{self, Fault, Part, Scan, Selection, Since, Window},
     },
     bytes::Bytes,
     futures::{StreamExt, stream},
@@ -36,13 +36,6 @@ pub enum Piece<T> {
 /// Yields each piece with the mark of the collection's history and its version.
 pub type Pieces<T> = Listing<(u64, u64, Piece<T>)>;
 
-fn entries<T>(
-    items: Vec<Bytes>,
-    decode: impl Fn(Bytes) -> Result<T, Error<()>>,
-) -> Result<Vec<T>, Error<()>> {
-    items.into_iter().map(decode).collect()
-}
-
 fn piece<T>(
     part: Part,
     decode: impl Fn(Bytes) -> Result<T, Error<()>>,
@@ -50,7 +43,7 @@ fn piece<T>(
     Ok(match part {
         Part::Heartbeat => Piece::Quiet,
         Part::Content { items, is_last } => Piece::Content(Page {
-            entries: entries(items, decode)?,
+            entries: items.into_iter().map(decode).collect::<Result<_, _>>()?,
             is_last,
         }),
         Part::Changed(edits) => {
@@ -72,7 +65,7 @@ impl Remote {
         scan: Scan,
         read: impl Fn(&Self, &Item) -> Result<T, Unreadable> + Send + 'static,
     ) -> Pieces<T> {
-        let remote = self.clone();
+        let decode = self.decoder(read);
         let pages = stream::unfold(Some(self.single_server_reading(scan)), |reading| async {
             let mut reading = reading?;
             let page = reading.page().await.map(|page| (reading.history, page));
@@ -81,8 +74,8 @@ impl Remote {
         });
         let decoded = pages.map(move |page| {
             let (history, wire::Page { version, part, .. }) = page?;
-            let decode = |bytes: Bytes| read(&remote, &unpack(&bytes)?).map_err(super::unreadable);
-            Ok((history_mark(history), version, piece(part, decode)?))
+
+            Ok((history_mark(history), version, piece(part, &decode)?))
         });
         decoded.boxed()
     }

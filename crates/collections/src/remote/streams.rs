@@ -114,10 +114,10 @@ impl Route for PageRoute<'_> {
 }
 
 impl Reading {
-    fn new(remote: &Remote, selection: Selection, is_watch: bool) -> Self {
+    fn new(remote: &Remote, scan: Scan) -> Self {
         Self {
             remote: remote.clone(),
-            scan: Scan::new(selection, is_watch),
+            scan,
             source: None,
             has_begun: false,
             content: Vec::new(),
@@ -180,13 +180,12 @@ pub(super) fn change<T>(before: Option<T>, after: Option<T>, is_expiry: bool) ->
 impl Remote {
     pub(super) fn single_server_reading(&self, scan: Scan) -> Reading {
         Reading {
-            scan,
             is_single_server: true,
-            ..Reading::new(self, Selection::All, false)
+            ..Reading::new(self, scan)
         }
     }
 
-    fn decoder<T, F: Fn(&Self, &Item) -> Result<T, Unreadable>>(
+    pub(super) fn decoder<T, F: Fn(&Self, &Item) -> Result<T, Unreadable>>(
         &self,
         read: F,
     ) -> impl Fn(Bytes) -> Result<T, Error<()>> + use<T, F> {
@@ -199,24 +198,16 @@ impl Remote {
         selection: Selection,
         read: impl Fn(&Self, &Item) -> Result<T, Unreadable> + Send + 'static,
     ) -> Listing<T> {
-        self.listing(Reading::new(self, selection, false), read)
+        self.scan(Scan::new(selection, false), read)
     }
 
-    pub(crate) fn list_standings<T: Send + 'static>(
+    /// Like [`Self::list`], for any scan that is no watch.
+    pub(crate) fn scan<T: Send + 'static>(
         &self,
+        scan: Scan,
         read: impl Fn(&Self, &Item) -> Result<T, Unreadable> + Send + 'static,
     ) -> Listing<T> {
-        let mut reading = Reading::new(self, Selection::All, false);
-        reading.scan.wants_standings = true;
-        self.listing(reading, read)
-    }
-
-    fn listing<T: Send + 'static>(
-        &self,
-        reading: Reading,
-        read: impl Fn(&Self, &Item) -> Result<T, Unreadable> + Send + 'static,
-    ) -> Listing<T> {
-        let pages = stream::unfold(Some(reading), |reading| async {
+        let pages = stream::unfold(Some(Reading::new(self, scan)), |reading| async {
             let mut reading = reading?;
             if !reading.has_begun
                 && let Err(error) = reading.remote.clone().check_displaced().await
@@ -248,7 +239,8 @@ impl Remote {
         selection: Selection,
         read: impl Fn(&Self, &Item) -> Result<T, Unreadable> + Send + 'static,
     ) -> Watch<T> {
-        let updates = stream::unfold(Some(Reading::new(self, selection, true)), |reading| async {
+        let reading = Reading::new(self, Scan::new(selection, true));
+        let updates = stream::unfold(Some(reading), |reading| async {
             let mut reading = reading?;
             let update = reading.update().await;
             let goes_on = matches!(update, Ok(_) | Err(Error::Offline(())));

@@ -14,7 +14,6 @@ use {
 };
 
 /// What deleting does to a collection's content.
-#[doc(hidden)]
 pub enum Deletion<O> {
     /// Deleting executes the given operation, which clears the content on every node.
     Clear(O),
@@ -25,7 +24,6 @@ pub enum Deletion<O> {
     IfEmpty,
 }
 
-#[doc(hidden)]
 pub trait Delete: State {
     fn deletion() -> Deletion<Self::Operation<'static>>;
 }

@@ -3,7 +3,6 @@
 #[doc(hidden)]
 pub mod background;
 pub(super) mod collection_type;
-#[doc(hidden)]
 mod commands;
 pub(super) mod displaced;
 #[doc(hidden)]

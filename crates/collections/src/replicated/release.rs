@@ -24,9 +24,7 @@ where
     async move {
         loop {
             match released.await {
-                Err(Error::Offline(()) | Error::Unknown(()) | Error::Overloaded(()))
-                    if Instant::now() < until =>
-                {
+                Err(error) if error.is_transient() && Instant::now() < until => {
                     tokio::time::sleep(RETRY_DELAY).await;
                     released = submit();
                 }

@@ -45,10 +45,8 @@ pub type CellReader<T> = Cell<T, false>;
 /// A writable [`Cell`] handle.
 pub type CellWriter<T> = Cell<T, true>;
 
-handle!(Cell [T: Value] [T] T);
-single!(Cell, CellReader, CellKind, "cell");
-
-const fn check_config(_: &Network, _: Role, _: &CollectionConfig) {}
+handle!(Cell [T: Value] [T] T, "Opens the cell to read it", CellReader<T>);
+single!(Cell, CellKind);
 
 impl<T: Value> Cell<T, true> {
     /// Replaces the value as a whole.

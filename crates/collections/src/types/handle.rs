@@ -1,10 +1,40 @@
 //! Macros that generate the methods shared by collection handles.
 
 /// Generates the common methods from a handle's name, generic parameters, generic arguments and
-/// entry type. The handle needs a `shared` field and the functions `open` and `try_entry`.
+/// entry type, the documentation and the return type of `reader`, and a function that checks the
+/// settings, if any. The handle needs a `shared` field and the function `try_entry`.
 macro_rules! handle {
-    ($name:ident [$($generics:tt)*] [$($args:tt)*] $entry:ty) => {
-        impl<$($generics)*, const IS_WRITER: bool> $name<$($args)*, IS_WRITER> {
+    (
+        $name:ident [$($generics:tt)*] [$($args:ident),*] $entry:ty,
+        $opens:literal, $reader:ty $(, $check_config:ident)?
+    ) => {
+        impl<$($generics)*, const IS_WRITER: bool> $name<$($args),*, IS_WRITER> {
+            pub(crate) const fn of(shared: Replicated<<Self as Typed>::State>) -> Self {
+                Self {
+                    shared,
+                    types: PhantomData,
+                }
+            }
+
+            fn open(network: &Network, store: StoreId, config: CollectionConfig, role: Role) -> Self {
+                $($check_config(network, role, &config);)?
+                Self::of(Self::blueprint(store, config).open(network, role))
+            }
+
+            #[doc = concat!($opens, ".")]
+            pub fn reader(network: &Network, store_id: impl Into<StoreId>) -> $reader {
+                Self::reader_with_config(network, store_id, CollectionConfig::default())
+            }
+
+            #[doc = concat!($opens, ", with settings.")]
+            pub fn reader_with_config(
+                network: &Network,
+                store_id: impl Into<StoreId>,
+                config: impl Into<CollectionConfig>,
+            ) -> $reader {
+                $name::open(network, store_id.into(), config.into(), Role::Reader)
+            }
+
             /// Returns futures that wait for a condition, such as this replica having caught up.
             pub const fn when(&self) -> &$crate::When {
                 &self.shared.when
@@ -45,10 +75,7 @@ macro_rules! handle {
             /// Use it to repair entries, or to get rid of a field that no version needs any more.
             #[must_use = "other handles keep protecting what they cannot read"]
             pub fn lossy(&self) -> Self {
-                Self {
-                    shared: self.shared.lossy(),
-                    types: PhantomData,
-                }
+                Self::of(self.shared.lossy())
             }
 
             /// Returns the writes that were discarded as conflicts when diverged copies of the
@@ -86,12 +113,12 @@ macro_rules! handle {
             > + Send
             + Sync
             + 'static
-            + use<$($args)*, IS_WRITER> {
+            + use<$($args),*, IS_WRITER> {
                 self.shared.refreshed()
             }
         }
 
-        impl<$($generics)*> $name<$($args)*, true> {
+        impl<$($generics)*> $name<$($args),*, true> {
             /// Opens the collection as a writer.
             pub fn writer(network: &Network, store_id: impl Into<StoreId>) -> Self {
                 Self::writer_with_config(network, store_id, CollectionConfig::default())
@@ -127,10 +154,7 @@ macro_rules! handle {
             /// later token of the same lock.
             #[must_use = "writes of other handles do not carry the token"]
             pub fn fenced(&self, token: $crate::Token) -> Self {
-                Self {
-                    shared: self.shared.fenced(token),
-                    types: PhantomData,
-                }
+                Self::of(self.shared.fenced(token))
             }
 
             /// Returns whether this replica has seen a later token than that of this `fenced`
@@ -141,31 +165,23 @@ macro_rules! handle {
         }
 
         /// Clones share the same local replica.
-        impl<$($generics)*, const IS_WRITER: bool> Clone for $name<$($args)*, IS_WRITER> {
+        impl<$($generics)*, const IS_WRITER: bool> Clone for $name<$($args),*, IS_WRITER> {
             fn clone(&self) -> Self {
-                Self {
-                    shared: self.shared.clone(),
-                    types: PhantomData,
-                }
+                Self::of(self.shared.clone())
             }
         }
 
-        impl<$($generics)*, const IS_WRITER: bool> core::fmt::Debug
-            for $name<$($args)*, IS_WRITER>
-        {
-            fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-                f.debug_struct(stringify!($name))
-                    .field("group", &self.group_id())
-                    .field("version", &self.version())
-                    .finish_non_exhaustive()
+        mosaik_peers::util::impl_debug! {
+            [$($generics)*, const IS_WRITER: bool] $name<$($args),*, IS_WRITER> {
+                group: .group_id(), version: .version(), ..
             }
         }
 
         impl<$($generics)*, const IS_WRITER: bool> $crate::CollectionFromDef
-            for $name<$($args)*, IS_WRITER>
+            for $name<$($args),*, IS_WRITER>
         {
-            type Reader = $name<$($args)*, false>;
-            type Writer = $name<$($args)*, true>;
+            type Reader = $name<$($args),*, false>;
+            type Writer = $name<$($args),*, true>;
 
             fn reader_with_config(
                 network: &Network,
@@ -186,9 +202,9 @@ macro_rules! handle {
     };
 }
 
-/// Generates the methods shared by `Cell` and `Once`, whose modules each have a `check_config`.
+/// Generates the methods shared by `Cell` and `Once`.
 macro_rules! single {
-    ($name:ident, $reader:ident, $kind:ident, $what:literal) => {
+    ($name:ident, $kind:ident) => {
         impl<T: Value, const IS_WRITER: bool> Typed for $name<T, IS_WRITER> {
             type State = Single<$kind>;
 
@@ -199,39 +215,12 @@ macro_rules! single {
         }
 
         impl<T: Value, const IS_WRITER: bool> $name<T, IS_WRITER> {
-            fn open(
-                network: &Network,
-                store: StoreId,
-                config: CollectionConfig,
-                role: Role,
-            ) -> Self {
-                check_config(network, role, &config);
-                Self {
-                    shared: Self::blueprint(store, config).open(network, role),
-                    types: PhantomData,
-                }
-            }
-
             fn try_entry(
                 shared: &Replicated<Single<$kind>>,
                 _: u64,
                 item: &Item,
             ) -> Result<T, Unreadable> {
                 shared.try_value(Place::Only, item)
-            }
-
-            #[doc = concat!("Opens the ", $what, " to read it.")]
-            pub fn reader(network: &Network, store_id: impl Into<StoreId>) -> $reader<T> {
-                Self::reader_with_config(network, store_id, CollectionConfig::default())
-            }
-
-            #[doc = concat!("Opens the ", $what, " to read it, with settings.")]
-            pub fn reader_with_config(
-                network: &Network,
-                store_id: impl Into<StoreId>,
-                config: impl Into<CollectionConfig>,
-            ) -> $reader<T> {
-                $name::open(network, store_id.into(), config.into(), Role::Reader)
             }
 
             /// Returns the value, if there is one.

@@ -10,6 +10,7 @@ use {
             turns::{Step, Waiter},
         },
         reading::recovery_notice::RecoveryNotice,
+        remote::Remote,
         replicated::{
             Blueprint, Opening, Replicated, Role, Typed,
             collection_type::LOCK_DESCRIPTION,
@@ -19,6 +20,7 @@ use {
         state::{Lease, LeaseOperation, Raw, Schema, timers},
         when::Pending,
     },
+    bytes::Bytes,
     core::{future::Future, time::Duration},
     mosaik_groups::GroupStatus,
     mosaik_node::Network,
@@ -557,8 +559,11 @@ impl LockLease {
     pub(crate) async fn settle(
         &self,
         action: &Action,
-        target: LockTarget,
+        remote: &Remote,
+        name: Option<&[u8]>,
     ) -> Result<bool, Error<()>> {
+        let target = LockTarget::Remote(remote.clone(), name.map(Bytes::copy_from_slice));
+        let target = target.with_id(remote.lease_id);
         let attempt = Raw(&self.attempt.as_bytes()[..16]);
         let operation = match action {
             Action::Renew => LeaseOperation::Renew(attempt, self.lease_ms),

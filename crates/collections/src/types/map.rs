@@ -20,6 +20,7 @@ use {
         value::Encoded,
     },
     core::{borrow::Borrow, future::Future, hash::Hash, marker::PhantomData, time::Duration},
+    futures::future::Either,
     mosaik_node::Network,
     mosaik_primitives::backoff::Backoff,
 };
@@ -84,7 +85,7 @@ pub type MapReader<K, V> = Map<K, V, false>;
 /// A writable [`Map`] handle.
 pub type MapWriter<K, V> = Map<K, V, true>;
 
-handle!(Map [K: Key, V: Value] [K, V] (K, V));
+handle!(Map [K: Key, V: Value] [K, V] (K, V), "Opens the map as a reader", MapReader<K, V>);
 
 impl<K: Key, V: Value, const IS_WRITER: bool> Typed for Map<K, V, IS_WRITER> {
     type State = Keyed<MapKind>;
@@ -103,35 +104,11 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Typed for Map<K, V, IS_WRITER> {
 }
 
 impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
-    fn open(network: &Network, store: StoreId, config: CollectionConfig, role: Role) -> Self {
-        Self {
-            shared: Self::blueprint(store, config).open(network, role),
-            types: PhantomData,
-        }
-    }
-
     /// Returns a handle for the library's own use. It leaves [`Error::Displaced`] to the program.
     #[must_use]
     #[doc(hidden)]
     pub fn into_background(self) -> Self {
-        Self {
-            shared: self.shared.in_background(),
-            types: PhantomData,
-        }
-    }
-
-    /// Opens the map as a reader.
-    pub fn reader(network: &Network, store_id: impl Into<StoreId>) -> MapReader<K, V> {
-        Self::reader_with_config(network, store_id, CollectionConfig::default())
-    }
-
-    /// Opens the map as a reader, with settings.
-    pub fn reader_with_config(
-        network: &Network,
-        store_id: impl Into<StoreId>,
-        config: impl Into<CollectionConfig>,
-    ) -> MapReader<K, V> {
-        Map::open(network, store_id.into(), config.into(), Role::Reader)
+        Self::of(self.shared.in_background())
     }
 
     pub(crate) fn try_entry(
@@ -267,14 +244,7 @@ impl<K: Key, V: Value> Map<K, V, true> {
         value: V,
     ) -> impl Future<Output = Result<Version, Error<(K, V)>>> + Send + Sync + 'static + use<K, V>
     {
-        let encoded = self
-            .shared
-            .encode_key(&key)
-            .and_then(|key| self.overwriting(key, &value));
-        let operation = encoded
-            .as_ref()
-            .map(|encoded| KeyedOperation::Insert(entry(encoded, 0)));
-        self.shared.submit((key, value), operation)
+        self.put(key, value, None)
     }
 
     /// Inserts or replaces an entry that [expires](crate::Change::Expired) after
@@ -292,17 +262,23 @@ impl<K: Key, V: Value> Map<K, V, true> {
         ttl: Duration,
     ) -> impl Future<Output = Result<Version, Error<(K, V)>>> + Send + Sync + 'static + use<K, V>
     {
+        self.put(key, value, Some(millis(ttl)))
+    }
+
+    fn put(
+        &self,
+        key: K,
+        value: V,
+        ttl: Option<u64>,
+    ) -> impl Future<Output = Result<Version, Error<(K, V)>>> + Send + Sync + 'static + use<K, V>
+    {
         let encoded = self
             .shared
             .encode_key(&key)
             .and_then(|key| self.overwriting(key, &value));
-        let operation = encoded.as_ref().map(|encoded| {
-            let ttl = Some(millis(ttl));
-            KeyedOperation::Insert(Entry {
-                ttl,
-                ..entry(encoded, 0)
-            })
-        });
+        let operation = encoded
+            .as_ref()
+            .map(|encoded| KeyedOperation::Insert(entry(encoded, 0, ttl)));
         self.shared.submit((key, value), operation)
     }
 
@@ -419,7 +395,7 @@ impl<K: Key, V: Value> Map<K, V, true> {
 
     /// Starts an atomic, conditional [`Transaction`].
     pub fn transaction(&self) -> Transaction<K, V> {
-        Transaction::new(self.shared.clone())
+        Transaction::new(Either::Left(self.shared.clone()))
     }
 
     /// Inserts several entries atomically. For duplicate keys, the last entry wins.
@@ -440,7 +416,7 @@ impl<K: Key, V: Value> Map<K, V, true> {
                 self.overwriting(keys.append(encoded, key)?, value)
             });
         let operation = encoded.as_ref().map(|encoded| {
-            let each = (0..entries.len()).map(|nth| entry(encoded, nth));
+            let each = (0..entries.len()).map(|nth| entry(encoded, nth, None));
             KeyedOperation::Extend(each.collect())
         });
         self.shared.submit_some(entries, operation)
@@ -519,10 +495,10 @@ pub(crate) fn exchange_at<'a>(key: &'a [u8], exchange: &'a Exchange) -> KeyedOpe
 }
 
 /// Returns the `nth` key-value pair in `encoded`.
-pub(crate) fn entry(encoded: &Encoded, nth: usize) -> Entry<'_> {
+pub(crate) fn entry(encoded: &Encoded, nth: usize, ttl: Option<u64>) -> Entry<'_> {
     Entry {
         key: Raw(encoded.nth(2 * nth)),
         value: Raw(encoded.nth(2 * nth + 1)),
-        ttl: None,
+        ttl,
     }
 }

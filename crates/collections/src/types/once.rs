@@ -49,8 +49,8 @@ pub type OnceReader<T> = Once<T, false>;
 /// A writable [`Once`] handle.
 pub type OnceWriter<T> = Once<T, true>;
 
-handle!(Once [T: Value] [T] T);
-single!(Once, OnceReader, OnceKind, "value");
+handle!(Once [T: Value] [T] T, "Opens the value to read it", OnceReader<T>, check_config);
+single!(Once, OnceKind);
 
 /// Warns if the settings allow two different values to be written.
 fn check_config(network: &Network, role: Role, config: &CollectionConfig) {

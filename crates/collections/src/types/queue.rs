@@ -79,7 +79,10 @@ pub type BoundedPriorityQueue<P, K, V, const CAP: u64, const IS_WRITER: bool = t
 pub type UnboundedPriorityQueue<P, K, V, const IS_WRITER: bool = true> =
     PriorityQueue<P, K, V, { u64::MAX }, IS_WRITER>;
 
-handle!(PriorityQueue [P: OrderedKey, K: Key, V: Value, const CAP: u64] [P, K, V, CAP] (P, K, V));
+handle!(
+    PriorityQueue [P: OrderedKey, K: Key, V: Value, const CAP: u64] [P, K, V, CAP] (P, K, V),
+    "Opens the queue as a reader", PriorityQueueReader<P, K, V, CAP>
+);
 
 impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool> Typed
     for PriorityQueue<P, K, V, CAP, IS_WRITER>
@@ -103,37 +106,6 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool> Typ
 impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
     PriorityQueue<P, K, V, CAP, IS_WRITER>
 {
-    fn open(network: &Network, store: StoreId, config: CollectionConfig, role: Role) -> Self {
-        Self {
-            shared: Self::blueprint(store, config).open(network, role),
-            types: PhantomData,
-        }
-    }
-
-    pub(crate) const fn of(shared: Replicated<Queue<P>>) -> Self {
-        Self {
-            shared,
-            types: PhantomData,
-        }
-    }
-
-    /// Opens the queue as a reader.
-    pub fn reader(
-        network: &Network,
-        store_id: impl Into<StoreId>,
-    ) -> PriorityQueueReader<P, K, V, CAP> {
-        Self::reader_with_config(network, store_id, CollectionConfig::default())
-    }
-
-    /// Opens the queue as a reader, with settings.
-    pub fn reader_with_config(
-        network: &Network,
-        store_id: impl Into<StoreId>,
-        config: impl Into<CollectionConfig>,
-    ) -> PriorityQueueReader<P, K, V, CAP> {
-        PriorityQueue::open(network, store_id.into(), config.into(), Role::Reader)
-    }
-
     /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.shared.len()

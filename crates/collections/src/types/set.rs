@@ -41,7 +41,7 @@ pub type SetReader<T> = Set<T, false>;
 /// A writable [`Set`] handle.
 pub type SetWriter<T> = Set<T, true>;
 
-handle!(Set [T: Key] [T] T);
+handle!(Set [T: Key] [T] T, "Opens the set as a reader", SetReader<T>);
 
 impl<T: Key, const IS_WRITER: bool> Typed for Set<T, IS_WRITER> {
     type State = Keyed<SetKind>;
@@ -55,29 +55,8 @@ impl<T: Key, const IS_WRITER: bool> Typed for Set<T, IS_WRITER> {
 }
 
 impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
-    fn open(network: &Network, store: StoreId, config: CollectionConfig, role: Role) -> Self {
-        Self {
-            shared: Self::blueprint(store, config).open(network, role),
-            types: PhantomData,
-        }
-    }
-
     fn try_entry(_: &Replicated<Keyed<SetKind>>, _: u64, item: &Item) -> Result<T, Unreadable> {
         try_key(item.key())
-    }
-
-    /// Opens the set as a reader.
-    pub fn reader(network: &Network, store_id: impl Into<StoreId>) -> SetReader<T> {
-        Self::reader_with_config(network, store_id, CollectionConfig::default())
-    }
-
-    /// Opens the set as a reader, with settings.
-    pub fn reader_with_config(
-        network: &Network,
-        store_id: impl Into<StoreId>,
-        config: impl Into<CollectionConfig>,
-    ) -> SetReader<T> {
-        Set::open(network, store_id.into(), config.into(), Role::Reader)
     }
 
     /// Returns the number of values.
@@ -161,7 +140,7 @@ impl<T: Key> Set<T, true> {
         let encoded = self.shared.encode_key(&value);
         let operation = encoded
             .as_ref()
-            .map(|encoded| KeyedOperation::Insert(entry(encoded.nth(0))));
+            .map(|encoded| KeyedOperation::Insert(entry(encoded.nth(0), None)));
         self.shared.submit(value, operation)
     }
 
@@ -174,13 +153,9 @@ impl<T: Key> Set<T, true> {
         ttl: Duration,
     ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
         let encoded = self.shared.encode_key(&value);
-        let operation = encoded.as_ref().map(|encoded| {
-            let ttl = Some(millis(ttl));
-            KeyedOperation::Insert(Entry {
-                ttl,
-                ..entry(encoded.nth(0))
-            })
-        });
+        let operation = encoded
+            .as_ref()
+            .map(|encoded| KeyedOperation::Insert(entry(encoded.nth(0), Some(ttl))));
         self.shared.submit(value, operation)
     }
 
@@ -212,9 +187,9 @@ impl<T: Key> Set<T, true> {
             .try_fold(Encoded::default(), |encoded, value| {
                 keys.append(encoded, value)
             });
-        let operation = encoded
-            .as_ref()
-            .map(|encoded| KeyedOperation::Extend(encoded.iter().map(entry).collect()));
+        let operation = encoded.as_ref().map(|encoded| {
+            KeyedOperation::Extend(encoded.iter().map(|key| entry(key, None)).collect())
+        });
         self.shared.submit_some(values, operation)
     }
 
@@ -249,10 +224,10 @@ impl<T: Key> Set<T, true> {
     }
 }
 
-pub(crate) const fn entry(key: &[u8]) -> Entry<'_> {
+pub(crate) fn entry(key: &[u8], ttl: Option<Duration>) -> Entry<'_> {
     Entry {
         key: Raw(key),
         value: Raw(&[]),
-        ttl: None,
+        ttl: ttl.map(millis),
     }
 }

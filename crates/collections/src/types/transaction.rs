@@ -71,17 +71,9 @@ impl_debug! {
 }
 
 impl<K: Key, V: Value> Transaction<K, V> {
-    pub(crate) const fn remote(remote: Remote) -> Self {
+    pub(crate) const fn new(map: Either<Replicated<Keyed<MapKind>>, Remote>) -> Self {
         Self {
-            map: Either::Right(remote),
-            expected: Vec::new(),
-            changes: Vec::new(),
-        }
-    }
-
-    pub(crate) const fn new(map: Replicated<Keyed<MapKind>>) -> Self {
-        Self {
-            map: Either::Left(map),
+            map,
             expected: Vec::new(),
             changes: Vec::new(),
         }

@@ -46,7 +46,7 @@ pub type VecReader<T> = Vec<T, false>;
 /// A writable [`Vec`] handle.
 pub type VecWriter<T> = Vec<T, true>;
 
-handle!(Vec [T: Value] [T] (u64, T));
+handle!(Vec [T: Value] [T] (u64, T), "Opens the vector as a reader", Self);
 
 impl<T: Value, const IS_WRITER: bool> Typed for Vec<T, IS_WRITER> {
     type State = List;
@@ -59,27 +59,6 @@ impl<T: Value, const IS_WRITER: bool> Typed for Vec<T, IS_WRITER> {
 }
 
 impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
-    fn open(network: &Network, store: StoreId, config: CollectionConfig, role: Role) -> Self {
-        Self {
-            shared: Self::blueprint(store, config).open(network, role),
-            types: PhantomData,
-        }
-    }
-
-    /// Opens the vector as a reader.
-    pub fn reader(network: &Network, store_id: impl Into<StoreId>) -> Self {
-        Self::reader_with_config(network, store_id, CollectionConfig::default())
-    }
-
-    /// Opens the vector as a reader, with settings.
-    pub fn reader_with_config(
-        network: &Network,
-        store_id: impl Into<StoreId>,
-        config: impl Into<CollectionConfig>,
-    ) -> Self {
-        Self::open(network, store_id.into(), config.into(), Role::Reader)
-    }
-
     fn try_entry(
         shared: &Replicated<List>,
         index: u64,

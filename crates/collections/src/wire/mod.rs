@@ -289,6 +289,14 @@ pub struct View {
 }
 
 impl Answer {
+    pub(crate) fn of_write(version: Version) -> Self {
+        Self {
+            version: version.as_u64(),
+            applied: version.applied(),
+            ..Self::default()
+        }
+    }
+
     pub(crate) fn version(&self) -> Version {
         Version::new(self.version.into(), self.applied)
     }

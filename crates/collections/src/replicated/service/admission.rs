@@ -53,7 +53,8 @@ impl<'a> Incoming<'a> {
     ) -> Result<Self, Refusal> {
         let keeper = service
             .replica
-            .is_kept()
+            .group()
+            .is_keeper()
             .then(|| site.keeper.upgrade().ok_or(Fault::Offline));
         Ok(Self {
             service,
@@ -92,7 +93,7 @@ impl request::Request for Incoming<'_> {
             return Ok(None);
         };
         let stamp = keeper.stamp(
-            Some(self.service.replica.config().group_id()),
+            Some(self.service.replica.group().id()),
             expected,
             is_handshake,
         );
@@ -158,7 +159,7 @@ impl request::Request for Incoming<'_> {
         let replica = &self.service.replica;
         Ok(keeper
             .check_name(
-                replica.config().group_id(),
+                replica.group().id(),
                 self.client,
                 self.intent,
                 replica.is_handed_over(),
@@ -169,7 +170,7 @@ impl request::Request for Incoming<'_> {
     async fn execute(&mut self, stamp: Option<Stamp>) -> Result<Option<Reply>, Refusal> {
         let replica = &self.service.replica;
         if let Some(keeper) = &self.keeper {
-            keeper.touch(replica.config().group_id(), self.class == Class::Handshake);
+            keeper.touch(replica.group().id(), self.class == Class::Handshake);
         }
         let Some(mut request) = self.request.take() else {
             return Ok(None);
@@ -212,10 +213,10 @@ impl request::Request for Incoming<'_> {
 
 impl Service {
     async fn permit(&self, site: &Site, peer: &PeerInfo, need: Need) -> Result<(), Refusal> {
-        let shared = self.replica.shared();
+        let shared = self.replica.group().shared();
         match (shared.grants(), site.keeper.upgrade()) {
             (Some(grants), Some(keeper)) => {
-                grants.learn_name(|| keeper.target(self.replica.config().group_id()));
+                grants.learn_name(|| keeper.target(self.replica.group().id()));
                 Ok(keeper.permit(peer, need, grants.target()).await?)
             }
             // A client does not know the grants, so its replica serves no other node.

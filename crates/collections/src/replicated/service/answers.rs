@@ -5,7 +5,7 @@ use {
     crate::{
         Error, Token, Version,
         machine::{
-            Served,
+            Machine, Served,
             candidates::{CANDIDATE_COUNTS, first_candidates},
         },
         reading::ContentAccess,
@@ -23,14 +23,14 @@ use {
     },
     core::time::Duration,
     futures::future::BoxFuture,
-    mosaik_groups::{GroupConfig, Role, Shared},
+    mosaik_groups::{Group, Role},
     mosaik_peers::util::{inspection::node, undeclared},
     mosaik_primitives::Digest,
     mosaik_state::{
         cluster::grants::Need,
         work::{MAX_ERROR_BYTES, MAX_WORKER_BYTES, clip},
     },
-    std::{collections::BTreeSet, sync::Arc},
+    std::collections::BTreeSet,
     tokio::time::timeout,
 };
 
@@ -43,16 +43,8 @@ fn malformed() -> Fault {
 }
 
 impl<S: Served> Backend for Replicated<S> {
-    fn config(&self) -> &GroupConfig {
-        self.group.config()
-    }
-
-    fn has_ended(&self) -> bool {
-        *self.group.shared().ended.borrow()
-    }
-
-    fn is_kept(&self) -> bool {
-        self.group.is_keeper()
+    fn group(&self) -> &Group<Machine> {
+        &self.group
     }
 
     fn is_handed_over(&self) -> bool {
@@ -61,10 +53,6 @@ impl<S: Served> Backend for Replicated<S> {
 
     fn offers_sessions(&self) -> bool {
         self.can_use_sessions()
-    }
-
-    fn shared(&self) -> Arc<Shared> {
-        self.group.shared()
     }
 
     fn need(&self, operation: &[u8]) -> Need {
@@ -322,13 +310,11 @@ impl<S: Served> Replicated<S> {
                     .filter(|_| write.wants_item)
                     .and_then(|epoch| self.store.written_at(version.as_u64(), epoch));
                 Ok(Answer {
-                    version: version.as_u64(),
-                    applied: version.applied(),
                     item: written
                         .as_ref()
                         .filter(|item| item.value().len() <= MAX_SUM_BYTES)
                         .map(pack),
-                    ..Answer::default()
+                    ..Answer::of_write(version)
                 })
             };
             answers.push(answer.await);
@@ -346,14 +332,7 @@ impl<S: Served> Replicated<S> {
         if author.token.is_some() || bytes > BATCH_BYTES || !writes.iter().all(is_plain) {
             return None;
         }
-        let answer = |outcome: Result<Version, Error<()>>| {
-            let version = outcome?;
-            Ok(Answer {
-                version: version.as_u64(),
-                applied: version.applied(),
-                ..Answer::default()
-            })
-        };
+        let answer = |outcome: Result<Version, Error<()>>| Ok(Answer::of_write(outcome?));
         let operations = writes
             .iter()
             .map(|write| (&write.operation[..], write.tag.as_ref()))

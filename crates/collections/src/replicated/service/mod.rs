@@ -15,7 +15,7 @@ mod tests;
 use {
     super::Replicated,
     crate::{
-        machine::Served,
+        machine::{Machine, Served},
         site::Site,
         wire::{self, Call, Fault, Page, Refusal, Reply, Request, Scan, witness::Witness},
     },
@@ -26,7 +26,7 @@ use {
         stream::{self, BoxStream},
     },
     mosaik_groups::{
-        GroupConfig, Shared,
+        Group,
         naming::{CALL, SCAN},
     },
     mosaik_messaging::functions::CallContext,
@@ -64,16 +64,11 @@ type Handlers = (
 
 /// A replica of any kind.
 trait Backend: Send + Sync {
-    fn config(&self) -> &GroupConfig;
-
-    fn has_ended(&self) -> bool;
-
-    /// Returns whether this node holds the replica as a keeper.
-    fn is_kept(&self) -> bool;
+    fn group(&self) -> &Group<Machine>;
 
     fn is_handed_over(&self) -> bool;
     fn offers_sessions(&self) -> bool;
-    fn shared(&self) -> Arc<Shared>;
+
     /// Classifies an encoded operation.
     fn need(&self, operation: &[u8]) -> Need;
 
@@ -118,7 +113,7 @@ impl Services {
             .lock()
             .get(group)?
             .iter()
-            .rfind(|service| !service.replica.has_ended())
+            .rfind(|service| !*service.replica.group().shared().ended.borrow())
             .cloned()
     }
 }
@@ -152,10 +147,7 @@ impl Drop for Registration {
     fn drop(&mut self) {
         let Self(site, service) = self;
         service.dropped.cancel();
-        let (mut all, group) = (
-            site.services.by_group.lock(),
-            service.replica.config().group_id(),
-        );
+        let (mut all, group) = (site.services.by_group.lock(), service.replica.group().id());
         let others = all.entry(*group).or_default();
         others.retain(|other| !Arc::ptr_eq(other, service));
         if others.is_empty() {
@@ -185,7 +177,7 @@ let reply = tokio::select! {
                 () = site.functions.closing(), if !is_write => return Err(Refusal::from(Fault::Offline)),
             };
 let local = site.discovery.links().local_id();
-Ok(Reply { proof: wire::proof(service.replica.config(), &local, context.caller().id()), ..reply })
+Ok(Reply { proof: wire::proof(service.replica.group().config(), &local, context.caller().id()), ..reply })
 })
 });
     let scans = site
@@ -222,7 +214,7 @@ fn find<T>(site: &Site, call: &Call<T>, context: &CallContext) -> Result<Arc<Ser
         context.caller_info(),
     );
     let expected = wire::proof(
-        service.replica.config(),
+        service.replica.group().config(),
         client.id(),
         &site.discovery.links().local_id(),
     );

@@ -148,11 +148,7 @@ impl<S: Served> Scanner<'_, S> {
         let _permit = timeout(HEARTBEAT, snapshots.acquire(*peer))
             .await
             .map_err(|_| Fault::Overloaded)?;
-        let (state, version, _) = self
-            .replica
-            .store
-            .after(None)
-            .expect_err("nothing has been seen");
+        let (state, version, _) = self.replica.store.full_content();
         let after = window.after.as_ref().map(|key| self.rank(key));
         let limit = (window.limit as usize).clamp(1, MAX_BATCH);
         let (mut first, mut total) = (BTreeMap::new(), 0);
@@ -195,11 +191,7 @@ impl<S: Served> Scanner<'_, S> {
                 Err(_) => self.send(0, Part::Heartbeat).await?,
             }
         };
-        let (state, version, epoch) = self
-            .replica
-            .store
-            .after(None)
-            .expect_err("nothing has been seen");
+        let (state, version, epoch) = self.replica.store.full_content();
         let all: Box<dyn Iterator<Item = Cow<'_, Item>> + Send> = match self.selection {
             _ if self.wants_standings => Box::new(state.standings().map(Cow::Owned)),
             Selection::DeadLetters => Box::new(state.dead_jobs().map(Cow::Borrowed)),
