@@ -6,6 +6,8 @@ use {
     bytes::Bytes,
     core::time::Duration,
     mosaik_collections::wire::is_proof,
+    mosaik_messaging::functions::{Functions, caller::Builder},
+    mosaik_node::cluster::positional::{Body, Message, Refused},
     mosaik_peers::{
         peer::PeerInfo,
         util::{GroupId, PeerId},
@@ -28,6 +30,20 @@ pub(super) struct Call<T> {
     /// Shows that the client knows a collection's secret.
     pub(super) proof: Option<Digest>,
     pub(super) body: T,
+}
+
+/// Returns a builder for a caller that names the server of each call, and so needs no handler to
+/// be online.
+pub(super) fn caller<'f, Q: Body, A: Body, E: Body>(
+    functions: &'f Functions,
+    function: &str,
+    timeout: Duration,
+) -> Builder<'f, Message<Q>, Message<A>, Refused<E>> {
+    functions
+        .caller()
+        .with_function_id(function)
+        .with_call_timeout(timeout)
+        .online_when(|when| when.minimum_of(0))
 }
 
 /// Proves that `client` knows `secret`. Links authenticate the client's id, so no other node can

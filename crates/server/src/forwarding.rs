@@ -6,7 +6,7 @@
 
 use {
     super::{
-        calls::{Call, ObjectRef, Piece},
+        calls::{Call, ObjectRef, Piece, caller},
         object::{Error, Object},
     },
     bytes::Bytes,
@@ -70,18 +70,10 @@ pub(super) fn interrupted(error: CallError<Refused<Error>>) -> Error {
 
 impl Forwarder {
     pub(super) fn new(keeper: &Arc<Keeper>, functions: &Functions) -> Self {
-        let requests = functions.caller().with_function_id(ERRANDS);
-        let exports = functions.caller().with_function_id(RELAYED_EXPORT);
         Self {
             keeper: Arc::clone(keeper),
-            requests: requests
-                .with_call_timeout(WRITE_TIMEOUT)
-                .online_when(|when| when.minimum_of(0))
-                .build(),
-            exports: exports
-                .with_call_timeout(WRITE_TIMEOUT)
-                .online_when(|when| when.minimum_of(0))
-                .build(),
+            requests: caller(functions, ERRANDS, WRITE_TIMEOUT).build(),
+            exports: caller(functions, RELAYED_EXPORT, WRITE_TIMEOUT).build(),
         }
     }
 

@@ -14,6 +14,7 @@ mod calls;
 mod collections;
 mod forwarding;
 mod object;
+mod registry;
 mod server;
 mod topics;
 

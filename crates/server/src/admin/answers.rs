@@ -11,6 +11,7 @@ use {
         collections::CollectionServer,
         forwarding::ForwardedRequest,
         object::{Details, Error, Object, ObjectState, rule_names},
+        registry::{described_ids, description_of},
         topics,
     },
     bytes::Bytes,
@@ -269,16 +270,9 @@ impl Admin {
         after: Option<GroupId>,
         asker: &Asker,
     ) -> Vec<(Object, Details)> {
-        let ids: Vec<_> = self
-            .keeper
-            .state
-            .borrow()
-            .descriptions
-            .keys()
-            .copied()
+        described_ids(&self.keeper)
+            .into_iter()
             .filter(|id| Some(*id) > after)
-            .collect();
-        ids.into_iter()
             .filter(|id| self.keeper.allows(&asker.peer, Need::See, id))
             .filter(|id| !self.keeper.hides(id, &asker.peer))
             .filter_map(|id| self.object(id))
@@ -407,16 +401,14 @@ impl Admin {
                     .check_access(description, &description.tickets, asker)
                     .await?;
             }
-            Details::Topic => self.topics.check_reader(&object.name, &asker.peer).await?,
+            Details::Topic => {
+                self.topics
+                    .authorize(&object.name, Need::Read, &asker.peer)
+                    .await?;
+            }
             Details::Machine(_) => return Err(no_machines()),
         }
-        let bytes = self
-            .keeper
-            .state
-            .borrow()
-            .descriptions
-            .get(&object.id)
-            .cloned();
+        let bytes = description_of(&self.keeper, &object.id);
         out.send_piece(Piece::Object(object.id, bytes.unwrap_or_default().into()))
             .await?;
         if self.is_elsewhere(&object.id) {
@@ -513,7 +505,7 @@ impl Admin {
             }
             (object, Details::Topic) => {
                 self.topics
-                    .check_importer(&object.name, &asker.peer)
+                    .authorize(&object.name, Need::Manage, &asker.peer)
                     .await?;
             }
         }

@@ -10,6 +10,7 @@ use {
     crate::{
         calls::{Asker, ObjectRef},
         object::{Details, Erasure, Error, Object},
+        registry::described_ids,
     },
     mosaik_collections::wire::MAX_BATCH,
     mosaik_primitives::{Digest, ShortFmtExt},
@@ -128,15 +129,8 @@ impl Admin {
                 .collect(),
             Details::Collection(_) => return Vec::new(),
         };
-        let ids: Vec<_> = self
-            .keeper
-            .state
-            .borrow()
-            .descriptions
-            .keys()
-            .copied()
-            .collect();
-        ids.into_iter()
+        described_ids(&self.keeper)
+            .into_iter()
             .filter(|id| *id != owner.id)
             .filter_map(|id| self.object(id))
             .filter(|(object, details)| {

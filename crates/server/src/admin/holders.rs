@@ -22,7 +22,7 @@ impl Admin {
     }
 
     async fn ask_holder(&self, id: &GroupId, request: ForwardedRequest) -> Result<Finding, Error> {
-        Box::pin(self.topics.forwarder().run(id, request)).await
+        Box::pin(self.topics.forwarder.run(id, request)).await
     }
 
     /// Adds the size and state of this server's replica to `object`.
@@ -179,7 +179,7 @@ impl Admin {
     }
 
     pub(super) async fn relay_export(&self, target: ObjectRef, out: &Outlet) -> Result<(), Error> {
-        let mut pieces = self.topics.forwarder().export(target).await?;
+        let mut pieces = self.topics.forwarder.export(target).await?;
         loop {
             let cut_off = || Error::Unavailable("its server has ended the export early".to_owned());
             match pieces.next().await.ok_or_else(cut_off)?? {

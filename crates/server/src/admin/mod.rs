@@ -99,14 +99,8 @@ impl Cluster {
     /// Refers to the cluster that `network` uses.
     pub fn new(network: &Network) -> Self {
         fn caller<A: Body, B: Body>(network: &Network, function: &str) -> Caller<A, B, Error> {
-            let caller = network
-                .functions()
-                .caller()
-                .with_function_id(function)
-                .include_local(true);
-            caller
-                .with_call_timeout(CALL_TIMEOUT)
-                .online_when(|when| when.minimum_of(0))
+            calls::caller(network.functions(), function, CALL_TIMEOUT)
+                .include_local(true)
                 .build()
         }
         Self {

@@ -25,12 +25,7 @@ impl Cluster {
     /// Gives a running spare a vote in all groups, which raises the number of copies by one. Under
     /// `server:N`, its role must have the new number.
     pub async fn add_server(&self, new: Digest) -> Result<(), Error> {
-        self.order(Order::Change {
-            added: Some(new),
-            retired: None,
-        })
-        .await
-        .map(drop)
+        self.change_servers(Some(new), None).await
     }
 
     /// Takes a server's votes away.
@@ -40,22 +35,20 @@ impl Cluster {
     /// Under `keeper:N`, or if the others have been restarted with a lower N, the number of copies
     /// falls by one.
     pub async fn retire_server(&self, old: Digest) -> Result<(), Error> {
-        self.order(Order::Change {
-            added: None,
-            retired: Some(old),
-        })
-        .await
-        .map(drop)
+        self.change_servers(None, Some(old)).await
     }
 
     /// Moves the votes of `old`, whether or not it runs, to the running spare `new`.
     pub async fn replace_server(&self, old: Digest, new: Digest) -> Result<(), Error> {
-        self.order(Order::Change {
-            added: Some(new),
-            retired: Some(old),
-        })
-        .await
-        .map(drop)
+        self.change_servers(Some(new), Some(old)).await
+    }
+
+    async fn change_servers(
+        &self,
+        added: Option<Digest>,
+        retired: Option<Digest>,
+    ) -> Result<(), Error> {
+        self.order(Order::Change { added, retired }).await.map(drop)
     }
 
     /// Keeps the servers from replacing each other for `duration` from now, instead of any earlier

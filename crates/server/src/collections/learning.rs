@@ -3,6 +3,7 @@
 
 use {
     super::CollectionServer,
+    crate::registry::description_of,
     mosaik_collections::description::Description,
     mosaik_peers::{peer::PeerInfo, util::GroupId},
     mosaik_primitives::shape::Shape,
@@ -40,14 +41,7 @@ impl CollectionServer {
     /// registry, once each. Other changes of type stay in memory, because two versions of a program
     /// would overwrite each other's types for ever.
     pub(super) async fn learn(&self, group: &GroupId, asked: &Description, client: &PeerInfo) {
-        let bytes = self
-            .keeper
-            .state
-            .borrow()
-            .descriptions
-            .get(group)
-            .cloned()
-            .unwrap_or_default();
+        let bytes = description_of(&self.keeper, group).unwrap_or_default();
         let Ok(mut recorded) = Description::decode(&bytes) else {
             return;
         };

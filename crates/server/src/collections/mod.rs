@@ -10,7 +10,7 @@ mod review;
 mod tests;
 
 use {
-    super::{Server, topics},
+    super::{Server, registry::described_ids, topics},
     core::{convert::Infallible, sync::atomic::AtomicBool, time::Duration},
     futures::future::BoxFuture,
     mosaik_collections::description::{Description, validators},
@@ -302,15 +302,7 @@ impl CollectionHost for CollectionServer {
     }
 
     fn failure(&self) -> Option<Refusal> {
-        let all = || {
-            self.keeper
-                .state
-                .borrow()
-                .descriptions
-                .keys()
-                .copied()
-                .collect()
-        };
+        let all = || described_ids(&self.keeper);
         let mut found = self.unopened.lock().find(&self.groups, all, 1, |id| {
             let (state, held) = (self.keeper.state.borrow(), self.held.lock());
             let description = state.descriptions.get(id)?;

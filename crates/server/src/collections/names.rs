@@ -371,11 +371,7 @@ impl CollectionServer {
                 Step::Write => return Ok(()),
                 Step::Wait => return Err(Refusal::temporary("the collection is being migrated")),
                 Step::Taken(holder) => return Err(self.taken(asked, &holder)),
-                Step::Seal { group, after, seal } => {
-                    replica(group)?
-                        .transition(Transition::Seal { after, seal })
-                        .await?;
-                }
+                Step::Seal { group, after, seal } => replica(group)?.seal(after, seal).await?,
                 Step::Lift { group, seal } => {
                     replica(group)?
                         .transition(Transition::Resolve(seal, None))
@@ -464,12 +460,7 @@ impl CollectionServer {
                 );
                 if own.succession.seal.is_none() {
                     warn!(group = ?id, peer = %peer.fmt_short(), "a replica's write is refused: {refusal}");
-                    replica
-                        .transition(Transition::Seal {
-                            after: own.succession.transitions,
-                            seal,
-                        })
-                        .await?;
+                    replica.seal(own.succession.transitions, seal).await?;
                 }
                 replica.summary().succession.seal.ok_or(refusal)?;
             }

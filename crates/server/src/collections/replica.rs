@@ -16,10 +16,10 @@ use {
         state::{
             Notes,
             snapshot::{Command, Content, encode},
-            succession::{Phase, Transition},
+            succession::{Phase, Seal, Transition},
         },
     },
-    mosaik_groups::{Shared, replay},
+    mosaik_groups::{Group, Shared, replay},
     mosaik_node::{Network, cluster::Refusal},
     mosaik_peers::util::GroupId,
     mosaik_state::cluster::{Level, namesakes::Summary},
@@ -31,7 +31,7 @@ type Done<T = ()> = BoxFuture<'static, Result<T, Error<()>>>;
 pub(super) type Opener = Box<dyn FnOnce(&Network) -> Arc<dyn Replica> + Send>;
 
 pub(super) trait Replica: Send + Sync {
-    fn shared(&self) -> Arc<Shared>;
+    fn group(&self) -> &Group<Machine>;
 
     /// Returns the state that the rules for names need. A lock that has ever been held counts as
     /// having content.
@@ -50,8 +50,6 @@ pub(super) trait Replica: Send + Sync {
 
     fn set_superseded(&self, is_superseded: bool);
 
-    fn is_leader(&self) -> bool;
-
     /// Waits for all acknowledged writes.
     fn refresh(&self) -> Done;
 
@@ -63,12 +61,23 @@ pub(super) trait Replica: Send + Sync {
 
     /// Writes the commands that recreate the collection to `sink`. Blocks.
     fn export(&self, sink: Sink<'_>) -> io::Result<()>;
-
-    /// Raises or withdraws the error of this kind.
-    fn show(&self, kind: &str, finding: Option<Finding>);
 }
 
 impl dyn Replica {
+    pub(super) fn shared(&self) -> Arc<Shared> {
+        self.group().shared()
+    }
+
+    /// Raises or withdraws the error of this kind.
+    pub(super) fn show(&self, kind: &str, finding: Option<Finding>) {
+        match finding {
+            Some(finding) => self
+                .shared()
+                .raise(error(&self.group().config().subject(), finding)),
+            None => self.shared().withdraw(kind),
+        }
+    }
+
     pub(super) async fn commit(&self, command: Command<'_, ()>) -> Result<(), Refusal> {
         let command = encode(&command).expect("numbers can be encoded");
         self.execute(vec![command.into()])
@@ -80,11 +89,15 @@ impl dyn Replica {
     pub(super) async fn transition(&self, transition: Transition<'_, ()>) -> Result<(), Refusal> {
         self.commit(Command::Transition(transition)).await
     }
+
+    pub(super) async fn seal(&self, after: u64, seal: Seal) -> Result<(), Refusal> {
+        self.transition(Transition::Seal { after, seal }).await
+    }
 }
 
 impl<S: Served> Replica for Replicated<S> {
-    fn shared(&self) -> Arc<Shared> {
-        self.group.shared()
+    fn group(&self) -> &Group<Machine> {
+        &self.group
     }
 
     fn summary(&self) -> Summary {
@@ -138,10 +151,6 @@ impl<S: Served> Replica for Replicated<S> {
         }
     }
 
-    fn is_leader(&self) -> bool {
-        self.group.is_leader()
-    }
-
     fn refresh(&self) -> Done {
         Box::pin(self.gate.barrier())
     }
@@ -167,16 +176,6 @@ impl<S: Served> Replica for Replicated<S> {
     fn export(&self, sink: Sink<'_>) -> io::Result<()> {
         let content = self.store.read().clone();
         S::export(&content, *self.id(), sink)
-    }
-
-    fn show(&self, kind: &str, finding: Option<Finding>) {
-        match finding {
-            Some(finding) => self
-                .group
-                .shared()
-                .raise(error(&self.group.config().subject(), finding)),
-            None => self.group.shared().withdraw(kind),
-        }
     }
 }
 

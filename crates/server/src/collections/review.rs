@@ -221,12 +221,7 @@ impl CollectionServer {
             });
         if is_hiding && let Some((_, replica)) = self.get(&group) {
             let seal = names::seal(self.view(&group, description).await?.revision);
-            replica
-                .transition(Transition::Seal {
-                    after: succession.transitions,
-                    seal,
-                })
-                .await?;
+            replica.seal(succession.transitions, seal).await?;
         }
         let is_source = |holder: &&Summary| {
             holder.succession.is_arriving()
@@ -278,7 +273,7 @@ impl CollectionServer {
         if members >= self.keeper.running_copies(id, &self.keeper.running()) {
             self.keeper.touch(id, false);
         }
-        if replica.is_leader() {
+        if replica.group().is_leader() {
             self.mark_full(replica).await?;
             if let Err(refusal) = self.settle(&own, description, &all).await {
                 debug!(%refusal, "cannot settle a name");
@@ -304,12 +299,7 @@ impl CollectionServer {
                         successor: *other,
                         phase: Phase::Stray,
                     };
-                    replica
-                        .transition(Transition::Seal {
-                            after: own.succession.transitions,
-                            seal,
-                        })
-                        .await?;
+                    replica.seal(own.succession.transitions, seal).await?;
                 }
                 Some(_)
                     if own.has_content

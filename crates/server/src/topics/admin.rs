@@ -113,14 +113,6 @@ impl TopicServer {
         }
     }
 
-    pub(crate) async fn check_reader(&self, name: &str, peer: &PeerInfo) -> Result<(), Error> {
-        Ok(self.authorize(name, Need::Read, peer).await.map(drop)?)
-    }
-
-    pub(crate) async fn check_importer(&self, name: &str, peer: &PeerInfo) -> Result<(), Error> {
-        Ok(self.authorize(name, Need::Manage, peer).await.map(drop)?)
-    }
-
     pub(crate) async fn export(&self, name: &str, out: &Outlet) -> Result<(), Error> {
         let replica = self.current(name).await?;
         let ((first, last), segments) = {

@@ -5,6 +5,7 @@
 
 use {
     super::{TopicServer, replica::Replica},
+    crate::calls::caller,
     core::{convert::Infallible, time::Duration},
     mosaik_groups::naming::DISKS,
     mosaik_messaging::functions::Functions,
@@ -55,12 +56,8 @@ pub(super) struct Disks {
 
 impl Disks {
     pub(super) fn new(functions: &Functions) -> Self {
-        let caller = functions
-            .caller()
-            .with_function_id(DISKS)
-            .with_call_timeout(2 * POLL_TIMEOUT);
         Self {
-            calls: caller.online_when(|when| when.minimum_of(0)).build(),
+            calls: caller(functions, DISKS, 2 * POLL_TIMEOUT).build(),
             own: watch::Sender::default(),
             others: Mutex::default(),
         }

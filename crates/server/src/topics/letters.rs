@@ -211,19 +211,11 @@ impl Replica {
             let Some(offset) = self.store.state.read().offset_of(Some(id)) else {
                 return Ok(id);
             };
-            let page = match self
-                .page(
-                    Place {
-                        offset,
-                        position: 0,
-                    },
-                    1,
-                )
-                .await
-            {
-                Err(Error::Gap { .. }) => Bytes::new(),
-                page => page?.1,
+            let at = Place {
+                offset,
+                position: 0,
             };
+            let page = self.page_or_nothing(at, 1).await?;
             let earlier = Record::decode(&page)
                 .filter(|record| (record.key, record.value) == (item.key, item.value))
                 .map(|record| Letter {

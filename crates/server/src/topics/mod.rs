@@ -103,13 +103,7 @@ pub(super) struct TopicServer {
     max_groups: u32,
     logs: RwLock<Logs>,
     agenda: Arc<Agenda>,
-    forwarder: Forwarder,
-}
-
-impl TopicServer {
-    pub(super) const fn forwarder(&self) -> &Forwarder {
-        &self.forwarder
-    }
+    pub(super) forwarder: Forwarder,
 }
 
 fn topic_names<'a>(

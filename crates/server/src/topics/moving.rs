@@ -43,13 +43,9 @@ const PARK_GRACE: Duration = Duration::from_millis(500);
 impl Replica {
     /// Returns whether a move would neither wait for a server, nor interrupt an import or a repair.
     fn may_close(&self) -> bool {
-        let (keeper, group) = (&self.node.keeper, &self.log.group);
+        let group = &self.log.group;
         let voters = report::voters(&group.shared());
-        let is_steady = self
-            .log
-            .overview(&self.node)
-            .is_some_and(|group| keeper.is_steady(&group));
-        is_steady
+        self.log.is_steady(&self.node)
             && group.leader().is_some()
             && report::of_store(&self.store, &voters, node(&group.local_id()))
                 .incomplete
@@ -225,9 +221,7 @@ impl TopicServer {
                 None => {
                     !keeper.is_paused()
                         && keeper.item_files.try_read().is_ok()
-                        && shared
-                            .overview(&self.node)
-                            .is_some_and(|group| keeper.is_steady(&group))
+                        && shared.is_steady(&self.node)
                         && replica.may_close()
                 }
             }

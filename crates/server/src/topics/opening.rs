@@ -130,15 +130,11 @@ impl TopicServer {
         found.collect::<Vec<_>>().into_iter()
     }
 
-    fn replica_in(&self, log: Log, name: &str) -> Option<Replica> {
-        let store = log.table.get(name)?;
-        Some(Replica::new(&self.node, log, store))
-    }
-
     /// Returns a topic's copy in its own group, whatever the registry says.
     pub(super) fn own(&self, name: &str) -> Option<Replica> {
         let log = self.logs.read().own.get(name)?.0.clone();
-        self.replica_in(log, name)
+        let store = log.table.get(name)?;
+        Some(Replica::new(&self.node, log, store))
     }
 
     pub(super) fn own_names(&self) -> Vec<String> {

@@ -197,6 +197,14 @@ impl Replica {
         Ok(excerpt(&whole, segment.id(), at.offset, len))
     }
 
+    /// Like [`Self::page`], but returns no records if retention has removed the first.
+    pub(super) async fn page_or_nothing(&self, at: Place, len: usize) -> Result<Bytes, Error> {
+        match self.page(at, len).await {
+            Err(Error::Gap { .. }) => Ok(Bytes::new()),
+            page => Ok(page?.1),
+        }
+    }
+
     /// Returns the record of each delayed or retried item, or no bytes for one that has been
     /// finished since.
     pub(super) async fn delayed_records(&self, handles: Vec<u64>) -> Result<Vec<Bytes>, Error> {
@@ -289,13 +297,8 @@ impl Replica {
     async fn read_log(&self, grants: &[Grant], records: &mut Vec<u8>) -> Result<(), Error> {
         for mut run in grants.chunk_by(|a, b| a.at.offset + 1 == b.at.offset) {
             while let Some(first) = run.first() {
-                let page = match self
-                    .page(first.at, run.iter().map(|grant| grant.size as usize).sum())
-                    .await
-                {
-                    Err(Error::Gap { .. }) => Bytes::new(),
-                    page => page?.1,
-                };
+                let len = run.iter().map(|grant| grant.size as usize).sum();
+                let page = self.page_or_nothing(first.at, len).await?;
                 records.extend_from_slice(&page);
                 run = &run[Record::all(&page).count().clamp(1, run.len())..];
             }

@@ -9,6 +9,7 @@ use {
         log::{Change, Label, Log},
         replica::Replica,
     },
+    crate::registry::description_of,
     core::{convert::Infallible, time::Duration},
     mosaik_peers::util::{
         GroupId,
@@ -157,7 +158,7 @@ impl TopicServer {
             lost = &lost & &absent();
         }
         for id in lost.union(shown) {
-            let description = keeper.state.borrow().descriptions.get(id).cloned();
+            let description = description_of(keeper, id);
             let name = super::topic_names(description.as_ref().map(|bytes| (id, bytes))).pop();
             let problem = name.filter(|_| lost.contains(id)).map(|name| {
                 report!(Problem {

@@ -99,11 +99,7 @@ impl TopicServer {
                 let answer = Box::pin(self.repair(replica, turn, repair.clone())).await?;
                 if let Answer::Repaired(count @ 1.., _) = answer {
                     let action = grants::repaired(&repair, count);
-                    let keeper = &self.node.keeper;
-                    keeper.audit(
-                        client,
-                        format_args!("{action} the topic {:?}", replica.store.name),
-                    );
+                    self.audit(client, &action, &replica.store.name);
                 }
                 answer
             }
@@ -178,10 +174,7 @@ impl TopicServer {
             )
         {
             let qualifier = if outcome.is_ok() { "" } else { "may have " };
-            self.node.keeper.audit(
-                client,
-                format_args!("{qualifier}{action} the topic {:?}", replica.store.name),
-            );
+            self.audit(client, &format!("{qualifier}{action}"), &replica.store.name);
         }
         let end = replica.store.state.read().sessions.end_before(&turn);
         Ok(Answer::Done(
@@ -255,8 +248,12 @@ impl TopicServer {
 
     pub(super) fn audit_declared(&self, topic: &str, declared: &Settings, client: &PeerInfo) {
         if *declared != Settings::default() {
-            let (keeper, action) = (&self.node.keeper, grants::configured(declared));
-            keeper.audit(client, format_args!("{action} the topic {topic:?}"));
+            self.audit(client, &grants::configured(declared), topic);
         }
+    }
+
+    fn audit(&self, client: &PeerInfo, action: &str, topic: &str) {
+        let keeper = &self.node.keeper;
+        keeper.audit(client, format_args!("{action} the topic {topic:?}"));
     }
 }

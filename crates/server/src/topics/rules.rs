@@ -113,7 +113,7 @@ impl TopicServer {
     }
 
     /// Returns the rules that `client` has met.
-    pub(super) async fn authorize(
+    pub(crate) async fn authorize(
         &self,
         topic: &str,
         need: Need,

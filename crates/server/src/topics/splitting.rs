@@ -161,12 +161,8 @@ impl TopicServer {
         let Some(target) = new.and_then(|new| self.open_shared(&new)) else {
             return Ok(false);
         };
-        let is_steady = |log: &Log| {
-            log.overview(&self.node)
-                .is_some_and(|group| keeper.is_steady(&group))
-        };
         // Begin no move that would have to wait for a server.
-        if keeper.is_paused() || !is_steady(log) || !is_steady(&target) {
+        if keeper.is_paused() || !log.is_steady(&self.node) || !target.is_steady(&self.node) {
             return Ok(false);
         }
         target.refresh().await?;

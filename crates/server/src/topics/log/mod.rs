@@ -150,6 +150,11 @@ impl Log {
         local.groups.overview_of(&scope).pop()
     }
 
+    pub(super) fn is_steady(&self, local: &Node) -> bool {
+        self.overview(local)
+            .is_some_and(|group| local.keeper.is_steady(&group))
+    }
+
     pub(super) fn obstacle(&self) -> String {
         let known = self.group.status().obstacle();
         known.unwrap_or_else(|| "the servers have no leader or no majority".to_owned())

@@ -37,11 +37,7 @@ pub(super) fn parse_directory(name: &str) -> Option<(GroupId, Generation)> {
         epoch: u64::from_str_radix(epoch, 16).ok()?,
         index: index.parse().ok()?,
     };
-    let mut bytes = [0; 32];
-    for (byte, digits) in bytes.iter_mut().zip((0..).step_by(2)) {
-        *byte = u8::from_str_radix(id.get(digits..digits + 2)?, 16).ok()?;
-    }
-    (id.len() == 2 * bytes.len()).then_some((GroupId::from_bytes(bytes), generation))
+    Some((GroupId::from_hex(id)?, generation))
 }
 
 impl Site {

@@ -71,6 +71,7 @@ impl Content {
     }
 }
 
+#[derive(Default)]
 pub(crate) struct Table {
     id: GroupId,
     /// The number of a shared log.
@@ -91,29 +92,16 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    fn new(site: &Arc<Site>, id: GroupId) -> Self {
-        Self {
-            id,
-            number: 0,
-            site: Arc::clone(site),
-            own: None,
-            content: RwLock::default(),
-            is_current: Arc::default(),
-            replaced: Notify::new(),
-            departed: Mutex::default(),
-            problems: Mutex::default(),
-            handovers: Mutex::default(),
-        }
-    }
-
     pub(in crate::topics) fn shared(site: &Arc<Site>, id: GroupId) -> Arc<Self> {
         Self::numbered(site, id, 0)
     }
 
     pub(super) fn numbered(site: &Arc<Site>, id: GroupId, number: u16) -> Arc<Self> {
         Arc::new(Self {
+            id,
             number,
-            ..Self::new(site, id)
+            site: Arc::clone(site),
+            ..Self::default()
         })
     }
 
@@ -122,7 +110,11 @@ impl Table {
         name: &str,
         generation: Generation,
     ) -> Arc<Self> {
-        let mut table = Self::new(site, topic_id(name));
+        let mut table = Self {
+            id: topic_id(name),
+            site: Arc::clone(site),
+            ..Self::default()
+        };
         let (store, _) = table.create(Label {
             name: name.to_owned(),
             key: Key::Own(table.id),
