@@ -68,14 +68,14 @@ impl Config {
         self
     }
 
+    fn rules(&mut self) -> &mut Rules {
+        self.0.rules.get_or_insert_default()
+    }
+
     /// Requires a ticket for every use of the topic. The servers
     /// need the same validator.
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
-        self.0
-            .rules
-            .get_or_insert_default()
-            .publishers
-            .insert(validator.signature());
+        self.rules().publishers.insert(validator.signature());
         self.require_reader_ticket(validator)
     }
 
@@ -85,11 +85,7 @@ impl Config {
         reason = "all builders take their validators by value"
     )]
     pub fn require_publisher_ticket(mut self, validator: impl TicketValidator) -> Self {
-        self.0
-            .rules
-            .get_or_insert_default()
-            .publishers
-            .insert(validator.signature());
+        self.rules().publishers.insert(validator.signature());
         self
     }
 
@@ -99,11 +95,7 @@ impl Config {
         reason = "all builders take their validators by value"
     )]
     pub fn require_reader_ticket(mut self, validator: impl TicketValidator) -> Self {
-        self.0
-            .rules
-            .get_or_insert_default()
-            .readers
-            .insert(validator.signature());
+        self.rules().readers.insert(validator.signature());
         self
     }
 
@@ -114,9 +106,7 @@ impl Config {
         reason = "all builders take their validators by value"
     )]
     pub fn require_worker_ticket(mut self, validator: impl TicketValidator) -> Self {
-        self.0
-            .rules
-            .get_or_insert_default()
+        self.rules()
             .readers
             .insert(Rules::for_workers(&validator.signature()));
         self

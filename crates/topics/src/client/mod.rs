@@ -72,6 +72,11 @@ async fn reports(target: &TopicRef, request: Request) -> Result<Vec<TopicReport>
     }
 }
 
+/// Executes one operation in a session of its own. Does not create the topic.
+async fn execute(target: &TopicRef, operation: Operation) -> Result<Outcome, Error> {
+    target.connect(false).session().execute(operation).await
+}
+
 /// Returns the topics that this node may use, by name.
 pub async fn list(network: &Network) -> Result<Vec<TopicReport>, Error> {
     Topic::<()>::new(network, "").list_all().await
@@ -197,12 +202,7 @@ impl<T> Topic<T> {
         config.0.validate()?;
         let (mut target, configure) = (self.0.clone(), Operation::Configure(config.0.clone()));
         target.declared = Settings::default();
-        match target
-            .connect(false)
-            .session()
-            .execute(configure.clone())
-            .await
-        {
+        match execute(&target, configure.clone()).await {
             // Creating the topic with its rules leaves no moment at which it is open.
             Err(Error::NotFound) => target.declared = config.0.or(&self.0.declared),
             outcome => return outcome.map(drop),
@@ -228,10 +228,7 @@ impl<T> Topic<T> {
     /// Deletes a consumer group, so that it holds no items back. Its workers get
     /// [`Error::NoGroup`].
     pub async fn delete_group(&self, group: &str) -> Result<(), Error> {
-        self.0
-            .connect(false)
-            .session()
-            .execute(Operation::Leave(group.to_owned()))
+        execute(&self.0, Operation::Leave(group.to_owned()))
             .await
             .map(drop)
     }
@@ -242,9 +239,8 @@ impl<T> Topic<T> {
     ///
     /// Every server must be running, and confirm that it has no intact copy.
     pub async fn accept_loss(&self) -> Result<Vec<Range<u64>>, Error> {
-        let mut session = self.0.connect(false).session();
         let Outcome::Published(segments, None) =
-            session.execute(Operation::accept_loss([])).await?
+            execute(&self.0, Operation::accept_loss([])).await?
         else {
             return Err(unexpected());
         };
@@ -257,11 +253,6 @@ impl<T> Topic<T> {
     /// A later topic of this name keeps the access rules and the dead letters, and continues the
     /// offsets.
     pub async fn delete(&self) -> Result<(), Error> {
-        self.0
-            .connect(false)
-            .session()
-            .execute(Operation::Delete)
-            .await
-            .map(drop)
+        execute(&self.0, Operation::Delete).await.map(drop)
     }
 }
