@@ -3,17 +3,10 @@
 //! Each accepts arbitrary bytes, must not panic, and returns whether they decoded.
 
 use {
-    crate::deployments::fuzzing as deployments,
     bytes::Bytes,
-    mosaik_groups::fuzzing as groups,
-    mosaik_messaging::{functions::fuzzing as functions, streams::fuzzing as streams},
     mosaik_peers::{
-        discovery::fuzzing as discovery,
         peer::SignedPeerEntry,
-        transport::links::{
-            self,
-            header::{Answer, Header},
-        },
+        transport::links::header::{Answer, Header},
     },
     mosaik_primitives::{Limits, codec::decode_bounded},
 };
@@ -29,9 +22,7 @@ pub fn answer(bytes: &[u8]) -> bool {
 }
 
 /// Decodes the directives that say where a sub-stream's bytes are.
-pub fn directives(bytes: &[u8]) -> bool {
-    links::decode_directives(bytes)
-}
+pub use mosaik_peers::transport::links::decode_directives as directives;
 
 /// Decodes a discovery entry with its signature.
 pub fn signed_entry(bytes: &[u8]) -> bool {
@@ -39,79 +30,51 @@ pub fn signed_entry(bytes: &[u8]) -> bool {
 }
 
 /// Decodes the handshake of a discovery sub-stream.
-pub fn discovery_greeting(bytes: &[u8]) -> bool {
-    discovery::greeting(bytes)
-}
+pub use mosaik_peers::discovery::fuzzing::greeting as discovery_greeting;
 
 /// Decodes a liveness probe or its acknowledgement.
-pub fn discovery_datagram(bytes: &[u8]) -> bool {
-    discovery::datagram(bytes)
-}
+pub use mosaik_peers::discovery::fuzzing::datagram as discovery_datagram;
 
 /// Decodes a file through which nodes on the same machine discover each other.
-pub fn note(bytes: &[u8]) -> bool {
-    discovery::note(bytes)
-}
+pub use mosaik_peers::discovery::fuzzing::note;
 
 /// Decodes the record that a node publishes in the DHT.
-pub fn record(bytes: &[u8]) -> bool {
-    discovery::record(bytes)
-}
+pub use mosaik_peers::discovery::fuzzing::record;
 
 /// Decodes a consumer's request to subscribe to a stream.
-pub fn subscribe(bytes: &[u8]) -> bool {
-    streams::subscribe(bytes)
-}
+pub use mosaik_messaging::streams::fuzzing::subscribe;
 
 /// Decodes a producer's reply to a subscription request.
-pub fn subscribed(bytes: &[u8]) -> bool {
-    streams::subscribed(bytes)
-}
+pub use mosaik_messaging::streams::fuzzing::subscribed;
 
 /// Decodes a subscription's frames. The first byte sets how the rest is split into reads.
-pub fn frames(bytes: &[u8]) -> bool {
-    streams::frames(bytes)
-}
+pub use mosaik_messaging::streams::fuzzing::frames;
 
 /// Decodes the request header of a function call.
-pub fn ask(bytes: &[u8]) -> bool {
-    functions::ask(bytes)
-}
+pub use mosaik_messaging::functions::fuzzing::ask;
 
 /// Decodes a handler's initial reply to a function call.
-pub fn call_reply(bytes: &[u8]) -> bool {
-    functions::reply(bytes)
-}
+pub use mosaik_messaging::functions::fuzzing::reply as call_reply;
 
 /// Decodes the header of a frame in a function call's response.
-pub fn call_frame(bytes: &[u8]) -> bool {
-    functions::frame(bytes)
-}
+pub use mosaik_messaging::functions::fuzzing::frame as call_frame;
 
 /// Decodes the handshake of a stream that carries group traffic between two nodes.
-pub fn lane_greeting(bytes: &[u8]) -> bool {
-    groups::greeting(bytes)
-}
+pub use mosaik_groups::fuzzing::greeting as lane_greeting;
 
 /// Decodes the frames of group traffic. The first byte sets how the rest is split into reads.
-pub fn lane(bytes: &[u8]) -> bool {
-    groups::lane(bytes)
-}
+pub use mosaik_groups::fuzzing::lane;
 
 /// Decodes the messages that replay a log to a lagging member, and the commands in them.
-pub fn replay(bytes: &[u8]) -> bool {
-    groups::replay(bytes)
-}
+pub use mosaik_groups::fuzzing::replay;
 
 /// Decodes a deployment's advert or a successor record.
 pub fn advert(bytes: &[u8]) -> bool {
-    deployments::advert(bytes)
+    crate::deployments::fuzzing::advert(bytes)
 }
 
 /// Decodes a topic's requests, replies and records, and publishes a batch.
-pub fn topic(bytes: &[u8]) -> bool {
-    mosaik_topics::fuzzing::topic(bytes)
-}
+pub use mosaik_topics::fuzzing::topic;
 
 /// Decodes the messages of collections' clients, of keepers and of `Cluster`, and applies commands to a registry.
 pub fn servers(bytes: &[u8]) -> bool {
@@ -129,11 +92,7 @@ pub fn machine(bytes: &[u8]) -> bool {
 }
 
 /// Reads an export after its first line, and imports its commands.
-pub fn export(bytes: &[u8]) -> bool {
-    mosaik_server::admin::fuzzing::export(bytes)
-}
+pub use mosaik_server::admin::fuzzing::export;
 
 /// Credentials files, their tickets, and the notices of servers.
-pub fn credentials(bytes: &[u8]) -> bool {
-    mosaik_peers::credentials::fuzz(bytes)
-}
+pub use mosaik_peers::credentials::fuzz as credentials;

@@ -113,12 +113,8 @@ impl<O: Datum> Outputs<O> {
 
     /// Like [`new`](Self::new), with the machine's ticket rules.
     pub fn with_config(network: &Network, name: &str, config: &Config) -> Self {
-        let topic = MachineDescription::topic_of(name, Shard::default());
         let connection = Connection::new(network, name, config, Weak::new());
-        Self::over(
-            connection,
-            Topic::with_config(network, &topic, config.of_topic()),
-        )
+        Self::over(network, config, connection)
     }
 
     /// Opens the outputs of the shard with this index, from 0. `config` must have the machine's
@@ -136,18 +132,16 @@ impl<O: Datum> Outputs<O> {
         let shard = Shard::all(count).nth(index as usize).ok_or_else(|| {
             Error::Invalid(format!("the shards are numbered from 0 to {}", count - 1))
         })?;
-        let topic = MachineDescription::topic_of(name, shard);
         let connection = Connection::new(network, name, config, Weak::new()).to_shard(shard);
-        Ok(Self::over(
-            connection,
-            Topic::with_config(network, &topic, config.of_topic()),
-        ))
+        Ok(Self::over(network, config, connection))
     }
 
-    fn over(connection: Arc<Connection>, topic: Topic<Decoded<O>>) -> Self {
+    fn over(network: &Network, config: &Config, connection: Arc<Connection>) -> Self {
+        let shard = connection.shard.unwrap_or_default();
+        let topic = MachineDescription::topic_of(&connection.name, shard);
         Self {
             connection,
-            topic,
+            topic: Topic::with_config(network, &topic, config.of_topic()),
             position: Position::default(),
             source: Source::at(&Position::default()),
         }
