@@ -75,7 +75,7 @@ fn read<T: Default>(name: &str, parse: fn() -> Result<T, Error>) -> Result<T, Fa
     if !applies(name) {
         return Ok(T::default());
     }
-    parse().map_err(|error| Failure::usage(error.to_string()))
+    parse().map_err(Failure::usage)
 }
 
 /// Returns a variable, unless it is unset, empty or another process's.
@@ -111,7 +111,7 @@ pub(crate) fn check_data_dir(chosen: Option<&Path>) -> Result<(), Failure> {
     let named = chosen.filter(|_| chosen == data_dir().as_deref());
     named
         .map_or(Ok(()), library::check_data_dir)
-        .map_err(|error| Failure::usage(error.to_string()))
+        .map_err(Failure::usage)
 }
 
 /// Returns the role. A command beside a keeper is its client.

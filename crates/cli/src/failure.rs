@@ -16,34 +16,27 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    pub(crate) fn new(message: impl Into<String>) -> Self {
-        Self {
-            message: message.into(),
-            code: 1,
-        }
+    fn with_code(code: u8, message: impl fmt::Display) -> Self {
+        let message = message.to_string();
+        Self { message, code }
     }
 
-    pub(crate) fn usage(message: impl Into<String>) -> Self {
-        Self {
-            message: message.into(),
-            code: 2,
-        }
+    pub(crate) fn new(message: impl fmt::Display) -> Self {
+        Self::with_code(1, message)
+    }
+
+    pub(crate) fn usage(message: impl fmt::Display) -> Self {
+        Self::with_code(2, message)
     }
 
     /// Creates a failure for stream items that were not delivered.
-    pub(crate) fn lost(message: impl Into<String>) -> Self {
-        Self {
-            message: message.into(),
-            code: 3,
-        }
+    pub(crate) fn lost(message: impl fmt::Display) -> Self {
+        Self::with_code(3, message)
     }
 
     /// Creates a failure for a condition that did not hold, such as that of a compare-and-set.
-    pub(crate) fn unmet(message: impl Into<String>) -> Self {
-        Self {
-            message: message.into(),
-            code: 4,
-        }
+    pub(crate) fn unmet(message: impl fmt::Display) -> Self {
+        Self::with_code(4, message)
     }
 
     /// The output pipe was closed, for example by `head`. Exits silently with code 0.
@@ -59,18 +52,12 @@ impl Failure {
         }
     }
 
-    pub(crate) fn timeout(message: impl Into<String>) -> Self {
-        Self {
-            message: message.into(),
-            code: 124,
-        }
+    pub(crate) fn timeout(message: impl fmt::Display) -> Self {
+        Self::with_code(124, message)
     }
 
     pub(crate) fn interrupted() -> Self {
-        Self {
-            message: "interrupted".to_owned(),
-            code: 130,
-        }
+        Self::with_code(130, "interrupted")
     }
 
     /// Adds the cause and the remedy to a general failure that happened during a stall.
@@ -113,9 +100,9 @@ impl fmt::Display for Failure {
 impl From<mosaik::network::Error> for Failure {
     fn from(error: mosaik::network::Error) -> Self {
         match error {
-            mosaik::network::Error::Role(why) => Self::usage(why.to_string()),
-            other if mosaik_toolkit::network::is_usage(&other) => Self::usage(other.to_string()),
-            other => Self::new(other.to_string()),
+            mosaik::network::Error::Role(why) => Self::usage(why),
+            other if mosaik_toolkit::network::is_usage(&other) => Self::usage(other),
+            other => Self::new(other),
         }
     }
 }
@@ -125,6 +112,6 @@ impl From<io::Error> for Failure {
         if error.kind() == io::ErrorKind::BrokenPipe {
             return Self::unread();
         }
-        Self::new(error.to_string())
+        Self::new(error)
     }
 }

@@ -61,7 +61,7 @@ fn run(mut arguments: Vec<OsString>) -> u8 {
     session::start_logging(cli.command.draws(), cli.quiet);
     session::warn_odd_keys(&matches);
     if let Err(error) = mosaik::network::environment::check_runtime_dir() {
-        let code = Failure::usage(error.to_string()).report();
+        let code = Failure::usage(error).report();
         io::stderr::flush();
         return code;
     }
@@ -73,7 +73,7 @@ fn run(mut arguments: Vec<OsString>) -> u8 {
     };
     let outcome = runtime.block_on(async {
         session::watch_signals(|| {
-            demo::restore_terminal();
+            terminal::restore();
             process::job::kill_all();
         });
         commands::run(cli.command).await

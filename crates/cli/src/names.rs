@@ -7,7 +7,7 @@
 use {
     bytes::Bytes,
     mosaik::{Network, UniqueId, discovery::PeerEntry, tickets::Ticket},
-    std::{borrow::Cow, collections::HashMap, fmt},
+    std::{borrow::Cow, collections::HashMap},
 };
 
 const CLASS: &str = "mosaik.cli.names";
@@ -110,8 +110,8 @@ pub(crate) fn parse_service(text: &str) -> Result<String, &'static str> {
     Ok(parse(text)?.trim_matches(is_space).to_ascii_lowercase())
 }
 
-/// Detects stray or invisible whitespace in a name. Such a name is valid, but probably a mistake.
-pub(crate) fn oddity(name: &str) -> Option<Oddity<'_>> {
+/// Returns a warning about stray or invisible whitespace in a name. Such a name is valid, but probably a mistake.
+pub(crate) fn oddity(name: &str) -> Option<String> {
     let odd = |letter: char| is_space(letter) && letter != ' ';
     let what = if name.starts_with(is_space) {
         "begins with a space"
@@ -124,7 +124,12 @@ pub(crate) fn oddity(name: &str) -> Option<Oddity<'_>> {
     } else {
         return None;
     };
-    Some(Oddity { name, what })
+    let visible = name.replace(has_no_width, "");
+    let words = visible.split(is_space).filter(|word| !word.is_empty());
+    let usual = words.collect::<Vec<_>>().join(" ");
+    Some(format!(
+        "the name {name:?} {what}; it differs from {usual:?}"
+    ))
 }
 
 fn is_space(letter: char) -> bool {
@@ -137,26 +142,6 @@ fn has_no_width(letter: char) -> bool {
         letter,
         '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2060}' | '\u{feff}' | '\u{ad}'
     )
-}
-
-/// A warning about unexpected whitespace in a name.
-#[derive(Debug)]
-pub(crate) struct Oddity<'n> {
-    name: &'n str,
-    what: &'static str,
-}
-
-impl fmt::Display for Oddity<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = self.name.replace(has_no_width, "");
-        let words = name.split(is_space).filter(|word| !word.is_empty());
-        let usual = words.collect::<Vec<_>>().join(" ");
-        write!(
-            f,
-            "the name {:?} {}; it differs from {usual:?}",
-            self.name, self.what
-        )
-    }
 }
 
 #[cfg(test)]
@@ -206,12 +191,10 @@ mod tests {
             ("living\u{a0}room", "cannot be seen"),
             ("read\u{200b}ings", "cannot be seen"),
         ] {
-            let told = oddity(odd).expect(what).to_string();
+            let told = oddity(odd).expect(what);
             assert!(told.contains(what), "{told}");
         }
-        let told = oddity("\u{feff}living\u{a0} room ")
-            .expect("odd")
-            .to_string();
+        let told = oddity("\u{feff}living\u{a0} room ").expect("odd");
         assert!(told.ends_with("from \"living room\""), "{told}");
     }
 }

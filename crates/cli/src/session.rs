@@ -211,37 +211,32 @@ impl NetworkArgs {
             .with_name(name.map_or("mosaik", String::as_str))
             .with_discovery(discovery);
         let preset = self.preset()?;
-        let builder = preset
-            .into_iter()
-            .fold(self.access.apply(builder), NetworkBuilder::with_preset);
-        let location = self
-            .location
-            .clone()
-            .map_or_else(environment::location, |it| Ok(Some(it)))?;
-        let builder = location
-            .into_iter()
-            .fold(builder, NetworkBuilder::with_location);
+        let mut builder = self.access.apply(builder);
+        if let Some(preset) = preset {
+            builder = builder.with_preset(preset);
+        }
+        let given = self.location.clone();
+        if let Some(location) = given.map_or_else(environment::location, |given| Ok(Some(given)))? {
+            builder = builder.with_location(location);
+        }
         let external = if self.external_address.is_empty() {
             environment::external_addresses()?
         } else {
             self.external_address.clone()
         };
-        let builder = external
-            .into_iter()
-            .fold(builder, NetworkBuilder::with_external_address);
-        let builder = self
-            .port()?
-            .into_iter()
-            .fold(builder, NetworkBuilder::with_port);
-        let builder = self
-            .seeds()?
-            .into_iter()
-            .fold(builder, NetworkBuilder::with_seed);
+        for address in external {
+            builder = builder.with_external_address(address);
+        }
+        if let Some(port) = self.port()? {
+            builder = builder.with_port(port);
+        }
+        for seed in self.seeds()? {
+            builder = builder.with_seed(seed);
+        }
         // The preset's relays need this too, if a proxy inspects TLS.
-        let mut builder = match self.relay_authorities()? {
-            Some(pem) => builder.with_relay_certificates(pem),
-            None => builder,
-        };
+        if let Some(pem) = self.relay_authorities()? {
+            builder = builder.with_relay_certificates(pem);
+        }
         if !self.relays.is_empty() {
             builder = builder.with_relay_mode(RelayMode::custom(self.relays.iter().cloned()));
         }
@@ -321,13 +316,13 @@ pub(crate) async fn start(node: Joining) -> Result<Network, Failure> {
 }
 
 impl TimeoutArgs {
-    /// Awaits `work`. Fails with the message from `standstill` if the `progress` counter does not
+    /// Awaits `work`. Fails with the message `standstill` if the `progress` counter does not
     /// change for a whole `--timeout`.
     pub(crate) async fn bound<T>(
         &self,
         work: impl Future<Output = T>,
         progress: impl Fn() -> u64,
-        standstill: impl Fn() -> String,
+        standstill: &str,
     ) -> Result<T, Failure> {
         let Some(limit) = self.timeout else {
             return Ok(work.await);
@@ -339,8 +334,7 @@ impl TimeoutArgs {
                 return Ok(outcome);
             }
             if progress() == before {
-                let text = format!("{} within {limit:?}", standstill());
-                return Err(Failure::timeout(text));
+                return Err(Failure::timeout(format!("{standstill} within {limit:?}")));
             }
         }
     }

@@ -91,10 +91,9 @@ impl AdmissionArgs {
         network: NetworkId,
         data_dir: Option<&Path>,
     ) -> Result<Network, Failure> {
-        builder = self
-            .credentials()?
-            .into_iter()
-            .fold(builder, NetworkBuilder::with_credentials_file);
+        if let Some(file) = self.credentials()? {
+            builder = builder.with_credentials_file(file);
+        }
         for rule in self.rules()? {
             builder = builder.require_ticket(rule.validator());
         }

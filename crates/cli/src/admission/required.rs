@@ -160,17 +160,17 @@ impl TopicTickets {
         if self.without_tickets {
             return topics::Config::default().without_tickets();
         }
-        let [publishers, readers] = [&self.require_publisher_ticket, &self.require_reader_ticket]
-            .map(|own| self.require_ticket.iter().chain(own).map(Rule::validator));
-        let config = publishers.fold(
-            topics::Config::default(),
-            topics::Config::require_publisher_ticket,
-        );
-        let config = self
-            .require_worker_ticket
-            .iter()
-            .map(Rule::validator)
-            .fold(config, topics::Config::require_worker_ticket);
-        readers.fold(config, topics::Config::require_reader_ticket)
+        let mut config = topics::Config::default();
+        let for_all = || self.require_ticket.iter();
+        for rule in for_all().chain(&self.require_publisher_ticket) {
+            config = config.require_publisher_ticket(rule.validator());
+        }
+        for rule in &self.require_worker_ticket {
+            config = config.require_worker_ticket(rule.validator());
+        }
+        for rule in for_all().chain(&self.require_reader_ticket) {
+            config = config.require_reader_ticket(rule.validator());
+        }
+        config
     }
 }

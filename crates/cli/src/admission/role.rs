@@ -2,10 +2,15 @@
 
 use {
     super::{HEADING, Rule},
-    crate::{environment, failure::Failure, session::Joining},
+    crate::{
+        args::NetworkArgs,
+        environment,
+        failure::Failure,
+        session::{Joining, start},
+    },
     clap::Args,
     mosaik::{
-        PeerId,
+        Network, PeerId,
         keepers::{ClusterId, Role},
         network::NetworkBuilder,
     },
@@ -44,12 +49,13 @@ impl RoleArgs {
             .map_or_else(environment::role, |role| Ok(Some(role)))
     }
 
-    /// Like [`Self::apply`], for a command that needs no role, except to have a rule for keepers.
-    pub(crate) fn apply_as_client(&self, mut node: Joining) -> Result<Joining, Failure> {
+    /// Starts the node of a command that needs no role, except to have a rule for keepers.
+    pub(crate) async fn join_as_client(&self, network: &NetworkArgs) -> Result<Network, Failure> {
+        let mut node = network.builder(Vec::new())?;
         if !self.keeper_id.is_empty() || !self.require_keeper_ticket.is_empty() {
-            node = node.with(|it| it.with_role(Role::Client));
+            node = node.with(|builder| builder.with_role(Role::Client));
         }
-        self.apply(node)
+        start(self.apply(node)?).await
     }
 
     pub(crate) fn apply(&self, node: Joining) -> Result<Joining, Failure> {

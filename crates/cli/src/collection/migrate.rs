@@ -1,15 +1,12 @@
 //! `mosaik map migrate` and `mosaik queue migrate`: migrations whose entries need no conversion.
 
 use {
-    super::{
-        CollectionArgs, Remote, TypeArgs, args::config, choice::Choice, keeper::fail_on_signal,
-        read_secret, shapes,
-    },
+    super::{CollectionArgs, Remote, TypeArgs, args::config, choice::Choice, read_secret, shapes},
     crate::{
         admission::{CollectionTickets, Rule},
         failure::Failure,
         io::confirm::confirm,
-        session::{meanwhile, say, start},
+        session::{meanwhile, say, start, unless_interrupted},
         terminal::text::safe,
     },
     clap::{Args, ValueHint},
@@ -130,10 +127,7 @@ pub(crate) async fn run<C: Remote>(
     };
     let builder = args.role.apply(args.network.builder(Vec::new())?)?;
     let network = start(builder).await?;
-    let outcome = tokio::select! {
-        outcome = Box::pin(migration.run(&network)) => outcome,
-        outcome = fail_on_signal() => outcome,
-    };
+    let outcome = unless_interrupted(Box::pin(migration.run(&network))).await;
     network.close().await;
     outcome
 }
@@ -151,11 +145,8 @@ impl<C: Remote> Migration<'_, C> {
     }
 
     fn changes(&self, old: &Choice) -> bool {
-        let id = |it: &Choice, config: &CollectionConfig| {
-            it.of
-                .group_id(self.args.name.as_str(), &it.apply(config.clone()))
-        };
-        id(old, &self.old_config) != id(&self.successor(old), &self.new_config)
+        let name = &self.args.name;
+        old.group_id(name, &self.old_config) != self.successor(old).group_id(name, &self.new_config)
     }
 
     async fn find(&self, network: &Network) -> Result<Choice, Failure> {
@@ -261,7 +252,7 @@ impl<C: Remote> Migration<'_, C> {
             Error::Migrated(..) => Failure::new(format!(
                 "{name:?} has had these types and settings before; give it a higher --to-version"
             )),
-            error => Failure::new(safe(&error.to_string()).into_owned()),
+            error => Failure::new(safe(&error.to_string())),
         })?;
         say!("migrated {name:?}");
         if !self.erases {
@@ -277,8 +268,7 @@ impl<C: Remote> Migration<'_, C> {
             C::online(client),
             "working; if you interrupt this, repeat the command",
         ));
-        let unfinished =
-            || "the migration, which continues if you repeat the command, did not end".to_owned();
+        let unfinished = "the migration, which continues if you repeat the command, did not end";
         self.args.timeout.bound(online, || 0, unfinished).await
     }
 }

@@ -4,7 +4,7 @@ use {
     crate::{
         args::{ListenArgs, NetworkArgs},
         failure::Failure,
-        io::output,
+        io::{output, units},
         names,
         session::{self, interrupted, report_peers, say},
     },
@@ -76,27 +76,18 @@ pub(crate) async fn run(args: BeaconArgs) -> Result<(), Failure> {
 fn describe(network: &Network, args: &BeaconArgs, seeds: &[Seed]) -> String {
     let id = network.local().id();
     let addr = network.local().addr();
-    let list = |items: Vec<String>| {
-        if items.is_empty() {
-            "-".to_owned()
-        } else {
-            items.join(" ")
-        }
-    };
     let peers = seeds.iter().map(|seed| {
         seed.id()
             .map_or_else(|| seed.to_string(), |id| id.to_string())
     });
-    let ips = addr.ip_addrs().map(ToString::to_string);
-    let relays = addr.relay_urls().map(ToString::to_string);
     let name = &args.network.network;
     let mut lines = vec![
         format!("network  {name} ({})", network.network_id()),
         format!("peer id  {id}"),
-        format!("tags     {}", list(args.tags.clone())),
-        format!("peers    {}", list(peers.collect())),
-        format!("ips      {}", list(ips.collect())),
-        format!("relays   {}", list(relays.collect())),
+        format!("tags     {}", units::list(&args.tags, " ")),
+        format!("peers    {}", units::list(peers, " ")),
+        format!("ips      {}", units::list(addr.ip_addrs(), " ")),
+        format!("relays   {}", units::list(addr.relay_urls(), " ")),
     ];
     lines.extend(
         addr.ip_addrs()

@@ -251,7 +251,7 @@ impl Function<'_> {
             // The library retries unreachable handlers until the deadline, so `Unavailable` and
             // `Transport` also mean that the call timed out.
             CallError::Timeout | CallError::Unavailable | CallError::Transport(_) => {
-                Failure::timeout(error.to_string())
+                Failure::timeout(error)
             }
             CallError::Rejected(ref close) if error.is_ticket_mismatch() => {
                 Failure::timeout(String::from_utf8_lossy(&close.reason))
@@ -263,7 +263,7 @@ impl Function<'_> {
                 let has_tickets = !self.args.network.admission.ticket_files().is_empty();
                 Failure::new(format!("{error}: the handler {}", refusal(has_tickets)))
             }
-            other => Failure::new(other.to_string()),
+            other => Failure::new(other),
         }
     }
 }

@@ -4,7 +4,7 @@ use {
     super::objects::Client,
     crate::{
         failure::Failure,
-        io::{confirm::confirm, shown::escape_controls},
+        io::{confirm::confirm, shown::print_json},
         session::say,
         terminal::text::safe,
     },
@@ -100,7 +100,7 @@ pub(crate) async fn run(command: ClusterCommand) -> Result<(), Failure> {
 /// The servers refuse because of their state, not because of an argument.
 fn failure(error: Error) -> Failure {
     match error {
-        Error::Invalid(why) => Failure::new(safe(&why).into_owned()),
+        Error::Invalid(why) => Failure::new(safe(&why)),
         other => other.into(),
     }
 }
@@ -111,13 +111,8 @@ async fn status(cluster: &Cluster, is_json: bool) -> Result<(), Failure> {
     if is_json {
         let servers = level.servers.iter().map(|server| json!({"id": server.id.to_string(), "name": server.name, "supports": server.supports}));
         let servers: Vec<_> = servers.collect();
-        return Ok(writeln!(
-            out,
-            "{}",
-            escape_controls(
-                &json!({"level": level.current, "newest": level.newest, "servers": servers})
-            )
-        )?);
+        let all = json!({"level": level.current, "newest": level.newest, "servers": servers});
+        return Ok(print_json(&all)?);
     }
     writeln!(out, "feature level {} of {}", level.current, level.newest)?;
     for server in &level.servers {

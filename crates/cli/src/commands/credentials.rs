@@ -142,7 +142,7 @@ fn issue(args: IssueArgs) -> Result<(), Failure> {
         .unwrap_or(Holder::Server);
     let issued = parsed::<Root>(&args.root.path)?
         .issue(&holder, args.expires_in)
-        .map_err(|why| Failure::usage(why.to_string()))?
+        .map_err(Failure::usage)?
         .with_report_only(args.report_only)
         .with_report_streams_and_functions(args.report_streams_and_functions)
         .with_no_servers(args.no_servers);

@@ -6,7 +6,7 @@ use {
         failure::Failure,
         io::shown::escape_controls,
         names,
-        session::{interrupted, say},
+        session::{say, unless_interrupted},
     },
     clap::Args,
     core::time::Duration,
@@ -48,12 +48,11 @@ pub(crate) struct DeploymentsArgs {
 /// Lists the deployments found within `--wait`.
 pub(crate) async fn run(args: DeploymentsArgs) -> Result<(), Failure> {
     let network = args.network.join().await?;
-    let outcome = tokio::select! {
-        () = tokio::time::sleep(args.wait) => {
-            list(&network.discovery().catalog(), args.json).map_err(Failure::from)
-        }
-        () = interrupted() => Err(Failure::interrupted()),
+    let listing = async {
+        tokio::time::sleep(args.wait).await;
+        Ok(list(&network.discovery().catalog(), args.json)?)
     };
+    let outcome = unless_interrupted(listing).await;
     network.close().await;
     outcome
 }

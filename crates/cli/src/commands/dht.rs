@@ -4,7 +4,7 @@ use {
     crate::{
         args::{NetworkArgs, parse_wait},
         failure::Failure,
-        io::{output, shown::escape_controls},
+        io::{output, shown::escape_controls, units},
         names::Names,
         session::{self, interrupted, say},
     },
@@ -155,27 +155,17 @@ fn as_text(peer: &DhtPeer, state: Option<Result<PeerEntry, Obstacle>>, checked: 
         Some(Ok(entry)) => {
             let mut names = Names::default();
             names.learn_from(&entry);
-            let streams: Vec<String> = entry.streams().iter().map(|id| names.show(id)).collect();
+            let streams = units::list(entry.streams().iter().map(|id| names.show(id)), ",");
             let uptime = entry.uptime().as_secs();
             let groups = entry.groups().len();
-            format!(
-                "  up {uptime} s  streams {}  groups {groups}",
-                or_dash(&streams)
-            )
+            format!("  up {uptime} s  streams {streams}  groups {groups}")
         }
         Some(Err(obstacle)) => format!("  {obstacle}"),
         None if checked => "  has not answered".to_owned(),
         None => String::new(),
     };
-    let (id, at) = (peer.address.id, or_dash(&addresses(peer)));
+    let (id, at) = (peer.address.id, units::list(addresses(peer), ","));
     format!("{id}  at {at}  published {} s ago{state}", age(peer))
-}
-
-fn or_dash(items: &[String]) -> String {
-    match items {
-        [] => "-".to_owned(),
-        items => items.join(","),
-    }
 }
 
 fn as_json(peer: &DhtPeer, state: Option<Result<PeerEntry, Obstacle>>) -> String {

@@ -87,7 +87,7 @@ fn parse_service(text: &str) -> Result<String, String> {
     mosaik::gateway::check_service(&name).map(|()| name)
 }
 
-fn parse_address(text: &str) -> Result<SocketAddr, &'static str> {
+pub(super) fn parse_address(text: &str) -> Result<SocketAddr, &'static str> {
     let text = text.trim().to_ascii_lowercase();
     let port = text.strip_prefix("localhost:").unwrap_or(&text).parse();
     let local = port.map(|port| (Ipv4Addr::LOCALHOST, port).into());
@@ -127,8 +127,8 @@ impl HttpArgs {
                 | Error::Plain(_)
                 | Error::UnknownUsers(_)
                 | Error::NoCredentials),
-            ) => Err(Failure::usage(why.to_string())),
-            Err(why) => Err(Failure::new(why.to_string())),
+            ) => Err(Failure::usage(why)),
+            Err(why) => Err(Failure::new(why)),
         }
     }
 }

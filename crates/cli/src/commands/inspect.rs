@@ -9,7 +9,7 @@ use {
             overview::{NodeState, Severity},
             text::{Section, Table, plans, problems, sections, summary},
         },
-        io::{output, shown::escape_controls, units},
+        io::{output, shown::print_json, units},
         session::{interrupted, say},
         terminal::{self, text},
     },
@@ -111,11 +111,7 @@ async fn next(watcher: &mut Watcher, args: &InspectArgs) -> Overview {
 fn print(overview: &Overview, args: &InspectArgs) -> io::Result<()> {
     let mut out = io::stdout().lock();
     if args.json {
-        writeln!(
-            out,
-            "{}",
-            escape_controls(&serde_json::to_string(overview)?)
-        )?;
+        print_json(&serde_json::to_string(overview)?)?;
         return out.flush();
     }
     if args.section == Some(Section::Topics) && lacks_topics(overview) {

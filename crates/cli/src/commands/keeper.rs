@@ -6,7 +6,7 @@ use {
     super::group::{NodeArgs, parse_id},
     crate::{
         failure::Failure,
-        io::{confirm::confirm, shown::escape_controls},
+        io::{confirm::confirm, shown::print_json},
         session::{meanwhile, say, unless_interrupted},
         terminal::text::safe,
     },
@@ -296,7 +296,7 @@ impl Asked {
             "groups": groups.collect::<Vec<_>>(),
             "plan": self.plan(),
         });
-        writeln!(io::stdout(), "{}", escape_controls(&all.to_string()))?;
+        print_json(&all)?;
         self.check()
     }
 

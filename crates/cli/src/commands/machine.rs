@@ -4,7 +4,7 @@ use {
     super::topic::Client,
     crate::{
         failure::Failure,
-        io::{confirm::confirm, input, json, shown::escape_controls},
+        io::{confirm::confirm, input, json, shown::print_json},
         names,
         session::{self, PROGRESS_DELAY, interrupted, meanwhile, say, unless_interrupted},
         terminal::text::safe,
@@ -214,9 +214,7 @@ async fn read(what: &str, argument: String) -> Result<String, Failure> {
     if argument != STANDARD_INPUT {
         return Ok(argument);
     }
-    if io::stdin().is_terminal() {
-        say!("reading {what} from standard input; end it with Ctrl-D");
-    }
+    input::prompt(what);
     let bytes = unless_interrupted(input::read_all(what, MAX_INPUT_MEBIBYTES)).await?;
     let text = text::decode(&bytes)
         .map_err(|_| Failure::usage("standard input is not valid UTF-8; nothing was sent"))?;
@@ -268,8 +266,7 @@ async fn shard(machine: &Machine, key: Option<String>) -> Result<(Machine, Types
 }
 
 fn print(value: &Value) -> Result<(), Failure> {
-    let json = escape_controls(&value.to_json());
-    Ok(writeln!(io::stdout(), "{json}")?)
+    Ok(print_json(&value.to_json())?)
 }
 
 async fn execute(

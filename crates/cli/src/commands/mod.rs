@@ -118,8 +118,8 @@ pub(crate) enum Command {
     #[command(after_help = lock::HELP)]
     Lock(lock::LockArgs),
     /// Add jobs to a queue that all nodes of a network share, and work on them.
-    #[command(after_help = queue::HELP)]
-    Queue(queue::QueueArgs),
+    #[command(subcommand, after_help = queue::HELP)]
+    Queue(queue::QueueCommand),
     /// Publish, replay and work on durable streams that the servers keep.
     #[command(subcommand, after_help = topic::HELP)]
     Topic(topic::TopicCommand),
@@ -240,7 +240,7 @@ pub(crate) async fn run(command: Command) -> Result<(), Failure> {
         Command::Serve(args) => Box::pin(serve::run(args)).await,
         Command::Map(command) => Box::pin(map::run(command)).await,
         Command::Lock(args) => Box::pin(lock::run(args)).await,
-        Command::Queue(args) => Box::pin(queue::run(args)).await,
+        Command::Queue(command) => Box::pin(queue::run(command)).await,
         Command::Topic(command) => Box::pin(topic::run(command)).await,
         Command::Machine(command) => Box::pin(machine::run(command)).await,
         Command::Server(args) => Box::pin(server::run(args)).await,

@@ -7,9 +7,9 @@ use {
         args::{NetworkArgs, parse_wait},
         collection::read_secret,
         failure::Failure,
-        io::{confirm::confirm, shown::escape_controls, units},
+        io::{confirm::confirm, shown::print_json, units},
         names,
-        session::{self, meanwhile, say, searching, unless_interrupted},
+        session::{meanwhile, say, searching, unless_interrupted},
         terminal::text::safe,
     },
     clap::{
@@ -149,22 +149,15 @@ impl Client {
         work: impl AsyncFnOnce(Cluster) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let secret = read_secret(self.collection_secret_file.clone())?;
-        let network = session::start(
-            self.role
-                .apply_as_client(self.network.builder(Vec::new())?)?,
-        )
-        .await?;
-        let cluster = self
-            .timeout
-            .into_iter()
-            .fold(Cluster::new(&network), Cluster::with_timeout);
-        let outcome = Box::pin(unless_interrupted(work(
-            secret
-                .as_deref()
-                .into_iter()
-                .fold(cluster, Cluster::with_secret),
-        )))
-        .await;
+        let network = self.role.join_as_client(&self.network).await?;
+        let mut cluster = Cluster::new(&network);
+        if let Some(timeout) = self.timeout {
+            cluster = cluster.with_timeout(timeout);
+        }
+        if let Some(secret) = secret.as_deref() {
+            cluster = cluster.with_secret(secret);
+        }
+        let outcome = Box::pin(unless_interrupted(work(cluster))).await;
         network.close().await;
         outcome
     }
@@ -200,20 +193,18 @@ impl Client {
 
 impl Filter {
     fn of(&self, names: &[String]) -> Selection {
-        let selection = if names.is_empty() {
+        let mut selection = if names.is_empty() {
             Selection::all()
         } else {
             Selection::named(names)
         };
-        let selection = self
-            .kind
-            .as_deref()
-            .into_iter()
-            .fold(selection, Selection::with_kind);
-        self.id
-            .as_deref()
-            .into_iter()
-            .fold(selection, Selection::with_id)
+        if let Some(kind) = self.kind.as_deref() {
+            selection = selection.with_kind(kind);
+        }
+        if let Some(id) = self.id.as_deref() {
+            selection = selection.with_id(id);
+        }
+        selection
     }
 }
 
@@ -301,13 +292,9 @@ pub(crate) async fn list(args: ListArgs) -> Result<(), Failure> {
                     })
                 });
                 let (cluster, objects) = (listing.cluster.to_string(), objects.collect::<Vec<_>>());
-                writeln!(
-                    out,
-                    "{}",
-                    escape_controls(
-                        &json!({ "cluster": cluster, "objects": objects, "hidden": listing.hidden })
-                    )
-                )?;
+                let all =
+                    json!({ "cluster": cluster, "objects": objects, "hidden": listing.hidden });
+                print_json(&all)?;
             } else {
                 writeln!(
                     out,

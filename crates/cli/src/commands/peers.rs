@@ -4,7 +4,7 @@ use {
     crate::{
         args::{NetworkArgs, parse_wait},
         failure::Failure,
-        io::{output, shown::escape_controls},
+        io::{output, shown::escape_controls, units},
         names::{self, Names},
         session::{interrupted, say},
     },
@@ -123,15 +123,10 @@ fn as_text(prefix: &str, peer: &PeerEntry, names: &Names) -> String {
             format!("  {what} {}", ids.join(","))
         }
     };
-    let addresses: Vec<String> = peer.address().ip_addrs().map(ToString::to_string).collect();
     format!(
         "{prefix}{}  at {}  up {} s{}{}{}{}",
         peer.id(),
-        if addresses.is_empty() {
-            "-".to_owned()
-        } else {
-            addresses.join(",")
-        },
+        units::list(peer.address().ip_addrs(), ","),
         peer.uptime().as_secs(),
         ids("streams", peer.streams()),
         ids("functions", peer.functions()),

@@ -217,20 +217,17 @@ impl<I: Datum, F: Fn(&Producer<I>, Bytes) -> Result<Option<I>, String>> Convert<
 async fn publish<I: Datum>(
     network: &Network,
     args: &PubArgs,
-    builder: Builder<'_, I>,
+    mut builder: Builder<'_, I>,
     item: impl Convert<I>,
 ) -> Result<(), Failure> {
     // Unless `--wait` is 0, pause the input while there is no subscriber, so that no item is lost.
     let required = args.wait.min(1);
-    let builder = args
-        .tickets
-        .services
-        .names()
-        .fold(builder, Builder::require_service);
-    let builder = args
-        .tickets
-        .validators()
-        .fold(builder, Builder::require_ticket);
+    for name in args.tickets.services.names() {
+        builder = builder.require_service(name);
+    }
+    for validator in args.tickets.validators() {
+        builder = builder.require_ticket(validator);
+    }
     let mut producer = builder
         .with_stream_id(args.stream.as_str())
         .with_resume_window(args.resume_window)
@@ -238,7 +235,7 @@ async fn publish<I: Datum>(
         .with_history(args.history)
         .online_when(move |conditions| conditions.minimum_of(required))
         .build()
-        .map_err(|error| Failure::new(error.to_string()))?;
+        .map_err(Failure::new)?;
     network.discovery().name_stream(&args.stream);
     say!("publishing as {}", network.local().id());
     let sent = Sent::default();
@@ -251,11 +248,11 @@ async fn publish<I: Datum>(
                 wait => say!("waiting for {wait} subscribers"),
             }
             let subscribed = producer.when().subscribed().minimum_of(args.wait);
-            let standstill = || match args.wait {
+            let standstill = match args.wait {
                 1 => "no subscriber connected".to_owned(),
                 wait => format!("fewer than {wait} subscribers connected"),
             };
-            args.timeout.bound(subscribed, || 0, standstill).await?;
+            args.timeout.bound(subscribed, || 0, &standstill).await?;
         }
         let framing = args.frames.map_or(Framing::Lines, Framing::Frames);
         if let Some(shape) = producer.shape().filter(|shape| !json::takes_text(shape)) {
@@ -285,7 +282,7 @@ async fn publish<I: Datum>(
             .map(|one| one.stats().datums() as u64)
             .sum()
     };
-    let standstill = || "not every subscriber received the remaining items".to_owned();
+    let standstill = "not every subscriber received the remaining items";
     let finishing = args.timeout.bound(producer.finish(), taken, standstill);
     let slow = "the input has ended; waiting for a subscriber that has not taken everything";
     let delivered = tokio::select! {
@@ -297,7 +294,7 @@ async fn publish<I: Datum>(
     if has_left && sent.has_json_as_text.get() {
         say!("{JSON_AS_TEXT}");
     }
-    delivered.map_err(|undelivered| Failure::lost(undelivered.to_string()))?;
+    delivered.map_err(Failure::lost)?;
     match sent.refused.get() {
         0 => Ok(()),
         1 => Err(Failure::new("1 line was refused")),
@@ -358,10 +355,10 @@ async fn send<I: Datum>(
             }
             Ok::<(), Error<I>>(())
         };
-        let standstill = || "no subscriber accepted an item".to_owned();
+        let standstill = "no subscriber accepted an item";
         let progress = || sent.items.get();
         let sending = args.timeout.bound(sending, progress, standstill).await?;
-        sending.map_err(|error| Failure::new(error.to_string()))?;
+        sending.map_err(Failure::new)?;
         announcer.update(item::opaque_lines());
     }
     Ok(())

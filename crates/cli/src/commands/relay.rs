@@ -194,7 +194,7 @@ pub(crate) async fn run(args: RelayArgs) -> Result<(), Failure> {
             "--peer-claim would admit every account of the identity provider; add --claim, or \
              --network unless the peer claim is `aud`, or pass --allow-any-account",
         ),
-        other => Failure::new(other.to_string()),
+        other => Failure::new(other),
     })?;
     let address = relay.address();
     output::announce(format!("listening at {scheme}://{address}\n"));

@@ -78,7 +78,7 @@ pub(crate) async fn run(args: ServeArgs) -> Result<(), Failure> {
             let command = Arc::clone(&command);
             async move { answer(&command, request, &context).await }
         })
-        .map_err(|error| Failure::new(error.to_string()))?;
+        .map_err(Failure::new)?;
     say!("answering {} as {}", args.function, network.local().id());
     tokio::select! {
         () = interrupted() => {}

@@ -180,10 +180,9 @@ async fn serve(
     if let Some(max) = args.max_collections {
         server = server.with_max_collections(max);
     }
-    let server = args
-        .max_bytes
-        .into_iter()
-        .fold(server, Server::with_max_bytes);
+    if let Some(max) = args.max_bytes {
+        server = server.with_max_bytes(max);
+    }
     let health = watch::Sender::new(health_of(&network));
     let hand_over = async {
         session::interrupted().await;
@@ -198,7 +197,7 @@ async fn serve(
     };
     let outcome = tokio::select! {
         biased;
-        Err(error) = server.run(&network) => Err(Failure::new(error.to_string())),
+        Err(error) = server.run(&network) => Err(Failure::new(error)),
         ((), ()) = stop => Ok(ControlFlow::Break(())),
         restart = back_up => restart.map(ControlFlow::Continue),
         never = watch_health(&network, &health) => match never {},

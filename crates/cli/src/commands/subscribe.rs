@@ -16,7 +16,6 @@ use {
     },
     bytes::Bytes,
     clap::Args,
-    core::time::Duration,
     mosaik::{
         Criteria, Network, StreamId,
         futures::StreamExt,
@@ -27,13 +26,10 @@ use {
         },
     },
     std::num::NonZeroU64,
-    tokio::time::sleep,
 };
 
 /// The approximate size limit of one output batch.
 const BATCH_BYTES: usize = 256 << 10;
-/// How long to keep flushing the output after a signal.
-const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) const HELP: &str = "\
 Published lines are written as lines, and frames byte for byte. If a program publishes the stream,
@@ -96,21 +92,17 @@ pub(crate) async fn run(args: SubArgs) -> Result<(), Failure> {
 
 async fn subscribe(network: &Network, args: &SubArgs) -> Result<(), Failure> {
     let stream = StreamId::from(args.stream.as_str());
-    let consumer = network
+    let mut consumer = network
         .streams()
         .consumer::<Shown>()
         .with_stream_id(stream)
         .with_criteria(args.criteria.clone().unwrap_or_default());
-    let consumer = args
-        .share
-        .as_deref()
-        .into_iter()
-        .fold(consumer, Builder::share);
-    let consumer = args
-        .tickets
-        .services
-        .names()
-        .fold(consumer, Builder::require_service);
+    if let Some(name) = args.share.as_deref() {
+        consumer = consumer.share(name);
+    }
+    for name in args.tickets.services.names() {
+        consumer = consumer.require_service(name);
+    }
     let validators = args.tickets.validators();
     let mut consumer = validators.fold(consumer, Builder::require_ticket).build();
     say!("subscribing as {}", network.local().id());
@@ -124,7 +116,7 @@ async fn subscribe(network: &Network, args: &SubArgs) -> Result<(), Failure> {
         () = refusals => Ok(()),
         () = reach::explain_missing_publisher(network, stream) => Ok(()),
         () = output::reader_left() => return Ok(()),
-        // Writing failed. Just stop here, because `output.finish()` below returns the error.
+        // Writing failed. Just stop here, because finishing the output below returns the error.
         () = output.failed() => Ok(()),
         () = interrupted() => {
             let is_done = args.count.is_none() && !args.until_end;
@@ -134,12 +126,7 @@ async fn subscribe(network: &Network, args: &SubArgs) -> Result<(), Failure> {
     if args.criteria.is_some() {
         opaque.conclude();
     }
-    let read_to_the_end = tokio::select! {
-        written = output.finish() => written?,
-        () = async { interrupted().await; sleep(FLUSH_TIMEOUT).await } => {
-            return Err(Failure::interrupted());
-        }
-    };
+    let read_to_the_end = output.finish_unless_interrupted().await?;
     match outcome {
         // A closed pipe, as with `head`, is not an error.
         _ if !read_to_the_end => Ok(()),
@@ -183,10 +170,10 @@ async fn copy(
                 consumer.recv().await
             }
         };
-        let standstill = || "no item was received".to_owned();
+        let standstill = "no item was received";
         let Some(first) = args.timeout.bound(next, || 0, standstill).await? else {
             return match consumer.take_gap() {
-                Some(gap) => Err(Failure::lost(gap.to_string())),
+                Some(gap) => Err(Failure::lost(gap)),
                 None if args.until_end => Ok(()),
                 None => Err(Failure::new("the subscription ended")),
             };

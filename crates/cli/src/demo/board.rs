@@ -69,7 +69,7 @@ pub(crate) struct Row {
     pub(crate) bytes_per_second: f64,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Board {
     /// How long the producer streams readings.
     pub(crate) length: Duration,
@@ -97,13 +97,8 @@ impl Board {
             .collect();
         Self {
             length,
-            elapsed: Duration::ZERO,
             rows,
-            curve: VecDeque::new(),
-            group: None,
-            map: MapSample::default(),
-            repair: Vec::new(),
-            past: VecDeque::new(),
+            ..Self::default()
         }
     }
 

@@ -124,7 +124,7 @@ impl Counting {
         let consensus = ConsensusConfig::builder()
             .with_min_voters(nodes.len().max(1) as u32)
             .build()
-            .map_err(|error| Failure::new(error.to_string()))?;
+            .map_err(Failure::new)?;
         let mut members = Vec::new();
         for (node, network, runtime, tally) in nodes {
             let groups = network.groups().clone();

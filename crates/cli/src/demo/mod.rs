@@ -4,7 +4,7 @@
 //! Meanwhile, three servers lose one of their number for good, and a blank one replaces it.
 //!
 //! `nodes`, `group`, `map` and `repair` run the workload, `runtime` makes nodes killable, and `reading`
-//! verifies delivery. `board` holds the statistics, `view` draws them, and `screen` shows them in
+//! verifies delivery. `board` holds the statistics, and `view` draws them in
 //! the terminal. With `--dashboard`, the nodes are inspected like those of any program.
 
 mod board;
@@ -14,10 +14,7 @@ mod nodes;
 mod reading;
 mod repair;
 mod runtime;
-mod screen;
 mod view;
-
-pub(crate) use screen::restore_terminal;
 
 use {
     crate::{
@@ -26,6 +23,7 @@ use {
         inspection::Watcher,
         io::{output, units},
         session::{interrupted, say},
+        terminal::{Screen, is_quit_key},
     },
     board::Board,
     clap::Args,
@@ -33,7 +31,6 @@ use {
     group::GroupReport,
     mosaik_toolkit::logging::mute_warnings,
     nodes::{Nodes, Report},
-    screen::Screen,
     std::io::{self, IsTerminal, Write},
     tokio::{
         sync::watch,
@@ -133,11 +130,7 @@ async fn show_with_dashboard(
 
 /// Runs the workload and displays its progress. Restores the terminal before returning.
 async fn show(nodes: &Nodes, board: &mut Board, args: &DemoArgs) -> Result<Results, Failure> {
-    let mut screen = if args.draws() {
-        Some(Screen::open()?)
-    } else {
-        None
-    };
+    let mut screen = args.draws().then(Screen::open).transpose()?;
     let (stop, stopped) = watch::channel(false);
     let news = RefCell::new(Vec::new());
     let mut repairing = std::pin::pin!(repair_until(&nodes.network_name, &news, stopped.clone()));
@@ -167,7 +160,7 @@ async fn show(nodes: &Nodes, board: &mut Board, args: &DemoArgs) -> Result<Resul
                 }
                 if let Some(screen) = &mut screen {
                     board.repair.extend(news.take());
-                    screen.draw(board)?;
+                    screen.draw(|buffer| view::draw(board, buffer))?;
                 } else {
                     if report.is_none() {
                         writeln!(io::stdout(), "{}", board.line())?;
@@ -176,7 +169,7 @@ async fn show(nodes: &Nodes, board: &mut Board, args: &DemoArgs) -> Result<Resul
                 }
             }
             () = &mut unread => return Err(Failure::unread()),
-            () = Screen::quit(screen.as_mut()) => { stop.send_replace(true); }
+            () = quit(screen.as_mut()) => { stop.send_replace(true); }
             () = &mut interrupt, if !*stop.borrow() => { stop.send_replace(true); }
         }
     }
@@ -185,6 +178,14 @@ async fn show(nodes: &Nodes, board: &mut Board, args: &DemoArgs) -> Result<Resul
     print_repair(&board.repair)?;
     print_repair(&news.take())?;
     Ok(report.zip(repaired).expect("both have ended"))
+}
+
+/// Resolves when the user presses a quit key. Never resolves if `screen` is `None`.
+async fn quit(screen: Option<&mut Screen>) {
+    match screen {
+        Some(screen) => while !screen.key().await.is_some_and(is_quit_key) {},
+        None => std::future::pending().await,
+    }
 }
 
 /// Runs the servers' repair and adds its lines to `news`. Being stopped early is no failure.

@@ -213,7 +213,7 @@ impl Nodes {
             .disconnect_lagging(false)
             .with_buffer_size(buffer as usize)
             .build()
-            .map_err(|error| Failure::new(error.to_string()))?;
+            .map_err(Failure::new)?;
         let subscribed = producer.when().subscribed().minimum_of(others);
         let acquainted = async {
             self.acquainted().await;
@@ -314,7 +314,7 @@ impl Nodes {
             audits.push(match audit {
                 Ok(audit) => Some(audit),
                 Err(_) if killed == Some(node) => None,
-                Err(error) => return Err(Failure::new(error.to_string())),
+                Err(error) => return Err(Failure::new(error)),
             });
         }
         Ok(audits)
@@ -378,10 +378,7 @@ async fn produce(
         };
         while sent < due {
             let reading = Reading::nth(sent);
-            producer
-                .feed(reading)
-                .await
-                .map_err(|error| Failure::new(error.to_string()))?;
+            producer.feed(reading).await.map_err(Failure::new)?;
             sent += 1;
         }
         tally.items.store(sent, Ordering::Relaxed);

@@ -51,7 +51,7 @@ impl NodeRuntime {
         F: Future<Output: Send> + Send + 'static,
     {
         let task = self.spawn(future);
-        task.await.map_err(|error| Failure::new(error.to_string()))
+        task.await.map_err(Failure::new)
     }
 
     /// Cancels all tasks without waiting for them.

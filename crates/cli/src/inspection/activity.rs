@@ -48,6 +48,32 @@ impl<T> Part<'_, T> {
     }
 }
 
+/// Divides a node's entries by `id`. Leaves out the ids that only `before` has.
+fn divide<'r, T>(
+    report: &'r Report,
+    seconds: Option<f64>,
+    now: impl IntoIterator<Item = &'r T>,
+    before: impl Iterator<Item = &'r T>,
+    id: impl Fn(&T) -> Digest,
+) -> BTreeMap<Digest, Part<'r, T>> {
+    let mut parts = BTreeMap::new();
+    for entry in now {
+        let part = parts.entry(id(entry)).or_insert_with(|| Part {
+            report,
+            now: Vec::new(),
+            before: Vec::new(),
+            seconds,
+        });
+        part.now.push(entry);
+    }
+    for entry in before {
+        if let Some(part) = parts.get_mut(&id(entry)) {
+            part.before.push(entry);
+        }
+    }
+    parts
+}
+
 /// Groups one list of all reports by subject.
 fn parts<'r, T>(
     pairs: &[Pair<'r>],
@@ -58,22 +84,8 @@ fn parts<'r, T>(
     for &(report, previous) in pairs {
         let elapsed = previous.map(|it| report.uptime_ms.saturating_sub(it.uptime_ms));
         let seconds = elapsed.filter(|ms| *ms > 0).map(|ms| ms as f64 / 1e3);
-        let mut own = BTreeMap::new();
-        for entry in list(report) {
-            let part = own.entry(subject(entry).id).or_insert_with(|| Part {
-                report,
-                now: Vec::new(),
-                before: Vec::new(),
-                seconds,
-            });
-            part.now.push(entry);
-        }
-        for entry in previous.into_iter().flat_map(list) {
-            if let Some(part) = own.get_mut(&subject(entry).id) {
-                part.before.push(entry);
-            }
-        }
-        for (id, part) in own {
+        let (now, before) = (list(report), previous.into_iter().flat_map(list));
+        for (id, part) in divide(report, seconds, now, before, |entry| subject(entry).id) {
             all.entry((report.network.id, id)).or_default().push(part);
         }
     }
@@ -107,22 +119,9 @@ fn by_peer<'r, T>(
     part: &Part<'r, T>,
     flows: fn(&T) -> &Vec<FlowReport>,
 ) -> BTreeMap<Digest, Part<'r, FlowReport>> {
-    let mut peers = BTreeMap::new();
-    for flow in part.now.iter().flat_map(|entry| flows(entry)) {
-        let of_peer = peers.entry(flow.peer).or_insert_with(|| Part {
-            report: part.report,
-            now: Vec::new(),
-            before: Vec::new(),
-            seconds: part.seconds,
-        });
-        of_peer.now.push(flow);
-    }
-    for flow in part.before.iter().flat_map(|entry| flows(entry)) {
-        if let Some(of_peer) = peers.get_mut(&flow.peer) {
-            of_peer.before.push(flow);
-        }
-    }
-    peers
+    let now = part.now.iter().flat_map(|entry| flows(entry));
+    let before = part.before.iter().flat_map(|entry| flows(entry));
+    divide(part.report, part.seconds, now, before, |flow| flow.peer)
 }
 
 pub(super) fn streams(pairs: &[Pair<'_>], roster: &Roster) -> Vec<Stream> {

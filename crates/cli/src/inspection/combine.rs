@@ -55,11 +55,6 @@ impl Seen<'_> {
             previous: None,
         }
     }
-
-    /// Identifies the node, by its short id if that is known.
-    pub(super) fn key(&self) -> String {
-        self.short_id.clone()
-    }
 }
 
 /// Remembers what must outlast one overview.

@@ -4,10 +4,11 @@ use {
     super::{
         combine::Seen,
         overview::{Node, NodeState},
+        unserved::is_durable_voter,
     },
     mosaik::{
         Digest,
-        inspect::{LocalNode, MemberReport, Report, Subject},
+        inspect::{LocalNode, Report, Subject},
     },
     std::collections::{BTreeMap, HashMap},
 };
@@ -93,12 +94,7 @@ fn unkept(seen: &Seen<'_>, reports: &[&Report]) -> Option<String> {
         .iter()
         .filter(|it| dead.is_in(&it.network.id) == Some(true))
     {
-        let is_own_vote = |it: &MemberReport| it.node == report.node.id && it.standing == "voter";
-        for group in &report.groups {
-            if group.is_durable && group.members.iter().any(is_own_vote) {
-                kept.groups.retain(|id| *id != group.group.id);
-            }
-        }
+        kept.groups.retain(|id| !is_durable_voter(report, id));
     }
     let groups = match kept.groups.as_slice() {
         [] => return None,
@@ -138,13 +134,13 @@ impl Roster {
         let mut ranked: Vec<_> = seen.iter().collect();
         ranked.sort_by_key(|seen| (seen.state != NodeState::Up, seen.is_history, seen.failing));
         for seen in ranked {
-            let key = seen.key();
+            let key = seen.short_id.clone();
             let is_missing = others.get(&key).map(|(_, (_, is_missing))| *is_missing);
             let unkept = unkept(seen, reports);
             if !seen.is_history || is_missing.is_some() || unkept.is_some() {
                 let mut node = roster.describe(seen);
                 if let (Some(note), Some(unkept)) = (&mut node.note, unkept) {
-                    *note = format!("{note}, and {}", clean(&unkept, MAX_TEXT_CHARS));
+                    *note = format!("{note}, and {}", clean_text(&unkept));
                 }
                 roster.nodes.entry(key).or_insert(node);
             }
@@ -179,8 +175,14 @@ impl Roster {
             let texts = report.into_iter().flat_map(texts);
             texts.map(|text| clean_name(text)).collect()
         };
+        let unless_empty = |field: fn(&Report) -> &str| {
+            report
+                .map(field)
+                .filter(|text| !text.is_empty())
+                .map(clean_name)
+        };
         Node {
-            name: name.map_or_else(|| seen.key(), clean_name),
+            name: name.map_or_else(|| seen.short_id.clone(), clean_name),
             id: seen
                 .latest
                 .map_or_default(|report| report.node.id.to_string()),
@@ -188,7 +190,7 @@ impl Roster {
                 .latest
                 .map_or_default(|report| self.subject(&report.network)),
             state: seen.state,
-            note: seen.note.as_ref().map(|note| clean(note, MAX_TEXT_CHARS)),
+            note: seen.note.as_deref().map(clean_text),
             silence: seen.silence,
             is_local: seen.local.is_some(),
             process: seen
@@ -196,16 +198,10 @@ impl Roster {
                 .map(LocalNode::process)
                 .or(report.map(|it| it.process)),
             version: report.map(|report| clean_name(&report.version)),
-            commit: report
-                .map(|report| clean_name(&report.commit))
-                .filter(|commit| !commit.is_empty()),
+            commit: unless_empty(|report| &report.commit),
             uptime_s: report.map(|report| report.uptime_ms / 1_000),
-            admits: report
-                .map(|report| clean_name(&report.audience))
-                .filter(|audience| !audience.is_empty()),
-            location: report
-                .map(|it| clean_name(&it.location))
-                .filter(|it| !it.is_empty()),
+            admits: unless_empty(|report| &report.audience),
+            location: unless_empty(|report| &report.location),
             tags: all(|report| &report.tags),
             addresses: all(|report| &report.addresses),
             peers: report.map_or(0, |report| report.peers.len()),
@@ -250,7 +246,7 @@ impl Roster {
     /// Cleans a node's text, and replaces the short ids of nodes in it with their names. A command in
     /// backticks keeps its ids, because a name may not be unique or one word.
     pub(super) fn text(&self, text: &str) -> String {
-        let text = clean(text, MAX_TEXT_CHARS);
+        let text = clean_text(text);
         let is_separator = |letter: char| !letter.is_alphanumeric();
         let mut named = String::with_capacity(text.len());
         let mut is_command = false;

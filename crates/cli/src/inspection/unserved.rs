@@ -35,7 +35,7 @@ pub(super) fn problems(
         .collect()
 }
 
-fn is_durable_voter(report: &Report, id: &GroupId) -> bool {
+pub(super) fn is_durable_voter(report: &Report, id: &GroupId) -> bool {
     let mut groups = report
         .groups
         .iter()

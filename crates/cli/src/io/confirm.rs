@@ -21,9 +21,7 @@ pub(crate) async fn confirm(what: &str) -> Result<(), Failure> {
         // The receiver is gone if the command was interrupted.
         let _ = answer.send(read);
     });
-    let line = read
-        .await
-        .map_err(|error| Failure::new(error.to_string()))??;
+    let line = read.await.map_err(Failure::new)??;
     let agrees = line.trim().eq_ignore_ascii_case("yes").then_some(());
     agrees.ok_or_else(|| Failure::new("not confirmed. Nothing was changed"))
 }

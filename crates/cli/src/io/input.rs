@@ -7,7 +7,7 @@ use {
     bytes::{Bytes, BytesMut},
     mosaik::primitives::text,
     std::{
-        io::{self, Read},
+        io::{self, IsTerminal, Read},
         sync::Once,
     },
     tokio::sync::mpsc,
@@ -63,6 +63,24 @@ pub(crate) fn warn_of_carriage_returns(line: &[u8]) {
         WARNED.call_once(|| {
             say!(r"warning: a carriage return (CR) alone does not end a line; to split there, pipe the input through tr '\r' '\n'");
         });
+    }
+}
+
+/// Returns a line as the text of an item or job.
+pub(crate) fn text_of(line: &[u8]) -> Result<&str, Failure> {
+    match str::from_utf8(line) {
+        Ok(text) if text.contains('\0') => Err(Failure::usage(
+            "it has a zero byte; is it UTF-16 without a byte-order mark?",
+        )),
+        Ok(text) => Ok(text),
+        Err(_) => Err(Failure::usage("it is not UTF-8")),
+    }
+}
+
+/// Tells a user at a terminal that the command waits for `what`.
+pub(crate) fn prompt(what: &str) {
+    if io::stdin().is_terminal() {
+        say!("reading {what} from standard input; end it with Ctrl-D");
     }
 }
 

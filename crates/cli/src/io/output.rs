@@ -1,13 +1,18 @@
 //! Writes to standard output on its own thread, so that a slow pipe cannot block the runtime.
 
 use {
-    crate::session::complain,
+    crate::{
+        failure::Failure,
+        session::{complain, interrupted},
+    },
     bytes::Bytes,
+    core::time::Duration,
+    mosaik::futures::FutureExt,
     std::{
         io::{self, BufWriter, Write},
         thread::JoinHandle,
     },
-    tokio::sync::mpsc,
+    tokio::{sync::mpsc, time::sleep},
 };
 
 /// Resolves when the reading end of standard output is closed, even if nothing is being written.
@@ -54,6 +59,8 @@ pub(crate) fn announce(text: String) {
 }
 
 const BATCHES: usize = 2;
+/// How long to keep flushing the output after a signal.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Output {
     batches: mpsc::Sender<Vec<Bytes>>,
@@ -90,6 +97,15 @@ impl Output {
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
             Err(error) => Err(error),
             Ok(()) => Ok(true),
+        }
+    }
+
+    /// Like [`Self::finish`], but gives up shortly after a signal.
+    pub(crate) async fn finish_unless_interrupted(self) -> Result<bool, Failure> {
+        let signalled = interrupted().then(|()| sleep(FLUSH_TIMEOUT));
+        tokio::select! {
+            written = self.finish() => Ok(written?),
+            () = signalled => Err(Failure::interrupted()),
         }
     }
 }

@@ -10,6 +10,7 @@ use {
         Deserialize, Deserializer, Serialize, Serializer,
         de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor},
     },
+    std::io::{self, Write},
 };
 
 /// The nesting limit, which prevents a stack overflow.
@@ -237,6 +238,11 @@ pub(crate) fn escape_controls(json: &(impl fmt::Display + ?Sized)) -> String {
         }
     }
     escaped
+}
+
+/// Writes a line of JSON to standard output, with its control characters escaped.
+pub(crate) fn print_json(json: &impl fmt::Display) -> io::Result<()> {
+    writeln!(io::stdout(), "{}", escape_controls(json))
 }
 
 /// Writes `value` as JSON. Use only for numbers, strings and their lists, which always serialize.

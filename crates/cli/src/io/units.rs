@@ -47,6 +47,15 @@ pub(crate) fn counted(number: usize, noun: &str) -> String {
     format!("{} {noun}{ending}", count(number as u64))
 }
 
+/// Joins `items`, or returns `-` if there are none.
+pub(crate) fn list(items: impl IntoIterator<Item: ToString>, separator: &str) -> String {
+    let items: Vec<_> = items.into_iter().map(|item| item.to_string()).collect();
+    if items.is_empty() {
+        return "-".to_owned();
+    }
+    items.join(separator)
+}
+
 /// Formats milliseconds like [`duration`]. A number that is not a valid duration gives `-`.
 pub(crate) fn millis(number: f64) -> String {
     Duration::try_from_secs_f64(number / 1e3).map_or_else(|_| "-".to_owned(), duration)

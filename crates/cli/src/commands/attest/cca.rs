@@ -1,14 +1,14 @@
 //! Inspects and verifies Arm CCA tokens.
 
 use {
-    super::{Shown, hex, read, refused, show, show_statement},
+    super::{Shown, read, show_statement},
     crate::{failure::Failure, files::in_file},
+    data_encoding::HEXLOWER,
     mosaik::tee::{
         Platform, Refusal,
         cca::{PlatformKey, Token},
         snp::Ticket,
     },
-    serde_json::json,
     std::path::Path,
 };
 
@@ -36,33 +36,29 @@ pub(super) fn verify(bytes: &[u8], keys: &Path) -> Result<Shown, Failure> {
 
 fn describe(bytes: &[u8], keys: Option<&[PlatformKey]>) -> Result<Shown, Failure> {
     let ticket = bytes.starts_with(&TICKET).then(|| Ticket::decode(bytes));
-    let ticket = ticket.transpose().map_err(|why| refused(&why))?;
-    let token = Token::parse(ticket.as_ref().map_or(bytes, Ticket::evidence))
-        .map_err(|why| refused(&why))?;
-    let (mut shown, claims) = (Shown::new(), token.unverified().clone());
+    let ticket = ticket.transpose().map_err(Failure::new)?;
+    let token =
+        Token::parse(ticket.as_ref().map_or(bytes, Ticket::evidence)).map_err(Failure::new)?;
+    let (mut shown, claims) = (Shown::default(), token.unverified().clone());
     if let Some(statement) = ticket.as_ref().map(Ticket::statement) {
         if !statement.is_covered_by(Platform::Cca, &claims.report_data) {
-            return Err(refused(&Refusal::ReportData));
+            return Err(Failure::new(Refusal::ReportData));
         }
         show_statement(&mut shown, statement)?;
     }
     if let Some(keys) = keys {
-        token.verify(keys).map_err(|why| refused(&why))?;
-        show(&mut shown, "genuine", json!(true));
+        token.verify(keys).map_err(Failure::new)?;
+        shown.add("genuine", true);
     }
-    let list = |all: &[Vec<u8>]| all.iter().map(|one| hex(one)).collect();
-    for (name, value) in [
-        ("platform", json!(Platform::Cca.to_string())),
-        ("profile", json!(claims.profile)),
-        ("processor", json!(claims.processor)),
-        ("implementation", json!(claims.implementation)),
-        ("measurement", json!(hex(&claims.initial))),
-        ("extensible", list(&claims.extensible)),
-        ("firmware", list(&claims.firmware)),
-        ("host_data", json!(hex(&claims.personalization))),
-        ("report_data", json!(hex(&claims.report_data))),
-    ] {
-        show(&mut shown, name, value);
-    }
+    let list = |all: &[Vec<u8>]| Vec::from_iter(all.iter().map(|one| HEXLOWER.encode(one)));
+    shown.add("platform", Platform::Cca.to_string());
+    shown.add("profile", &claims.profile);
+    shown.add("processor", claims.processor);
+    shown.add("implementation", claims.implementation);
+    shown.add("measurement", HEXLOWER.encode(&claims.initial));
+    shown.add("extensible", list(&claims.extensible));
+    shown.add("firmware", list(&claims.firmware));
+    shown.add("host_data", HEXLOWER.encode(&claims.personalization));
+    shown.add("report_data", HEXLOWER.encode(&claims.report_data));
     Ok(shown)
 }

@@ -1,14 +1,13 @@
 //! `mosaik attest collateral`: fetches Intel's collateral for machines without internet access.
 
 use {
-    super::{FormArgs, Shown, preset, read, refused, show, tdx::quote_in},
+    super::{FormArgs, Shown, preset, read, tdx::quote_in},
     crate::failure::Failure,
     clap::Args,
     mosaik::{
         network::Preset,
         tdx::{CollateralService, CollateralStore, Family},
     },
-    serde_json::json,
     std::{
         collections::BTreeSet,
         fs,
@@ -70,20 +69,20 @@ pub(super) async fn collateral(args: &CollateralArgs) -> Result<Shown, Failure> 
     let written = fs::write(&args.output, json);
     written.map_err(|why| Failure::new(format!("{}: {why}", args.output.display())))?;
 
-    let mut shown = Shown::new();
+    let mut shown = Shown::default();
     let families: Vec<_> = all.iter().map(|one| one.family()).collect();
-    show(&mut shown, "families", json!(families));
+    shown.add("families", families);
     let evaluation = all.iter().map(|one| one.evaluation()).min();
-    show(&mut shown, "evaluation", json!(evaluation));
+    shown.add("evaluation", evaluation);
     let until = all.iter().map(|one| one.ends()).min();
-    show(&mut shown, "until", json!(until.map(|it| it.to_string())));
+    shown.add("until", until.map(|it| it.to_string()));
     Ok(shown)
 }
 
 fn family(subject: &Path) -> Result<Family, Failure> {
     if subject.exists() {
         let (quote, _) = quote_in(&read(subject)?)?;
-        return quote.family().map_err(|why| refused(&why));
+        return quote.family().map_err(Failure::new);
     }
     subject.to_string_lossy().parse().map_err(|_| {
         let subject = subject.display();
@@ -94,16 +93,15 @@ fn family(subject: &Path) -> Result<Family, Failure> {
 }
 
 fn service(args: &CollateralArgs) -> Result<CollateralService, Failure> {
-    let usage = |why: &dyn ToString| Failure::usage(why.to_string());
     let mut service = if let Some(url) = &args.server {
         let service = CollateralService::at(url);
         let service = service.map_err(|why| Failure::usage(format!("--server: {why}")))?;
-        service.with_env_certificates().map_err(|why| usage(&why))?
+        service.with_env_certificates().map_err(Failure::usage)?
     } else {
         let is_default = preset()? == Preset::Internet && args.test_root.is_none();
         let service = CollateralService::from_env(is_default.then(CollateralService::intel));
-        service.map_err(|why| usage(&why))?.ok_or_else(|| {
-            usage(&"name a server with --server; Intel's is the default only under the preset `internet`")
+        service.map_err(Failure::usage)?.ok_or_else(|| {
+            Failure::usage("name a server with --server; Intel's is the default only under the preset `internet`")
         })?
     };
     if let Some(file) = &args.server_ca {

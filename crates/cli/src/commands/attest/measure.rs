@@ -1,11 +1,10 @@
 //! `mosaik attest measure`: predicts a TDX guest's measurement registers.
 
 use {
-    super::{FormArgs, Shown, read, refused, show},
+    super::{FormArgs, Shown, read},
     crate::failure::Failure,
     clap::{Args, ValueEnum},
     mosaik::tdx::{EventLog, HostProfile, Measurement, PageOrder, predict_boot, predict_mrtd},
-    serde_json::json,
     std::path::PathBuf,
 };
 
@@ -59,14 +58,14 @@ The result shows the registers at the time when the log was read. The log proves
 compare them with those of a quote that was verified.";
 
 pub(super) fn measure(args: &MeasureArgs) -> Result<Shown, Failure> {
-    let mut shown = Shown::new();
+    let mut shown = Shown::default();
     if let Some(firmware) = &args.firmware {
         let order = match args.page_order {
             Order::OnePass => PageOrder::OnePass,
             Order::TwoPasses => PageOrder::TwoPasses,
         };
-        let mrtd = predict_mrtd(&read(firmware)?, order).map_err(|why| refused(&why))?;
-        show(&mut shown, "mrtd", json!(mrtd));
+        let mrtd = predict_mrtd(&read(firmware)?, order).map_err(Failure::new)?;
+        shown.add("mrtd", mrtd);
     }
     if let (Some(kernel), Some(initrd), Some(profile)) = (&args.kernel, &args.initrd, args.profile)
     {
@@ -75,15 +74,15 @@ pub(super) fn measure(args: &MeasureArgs) -> Result<Shown, Failure> {
             Profile::Ovmf2026 => HostProfile::Qemu10Ovmf2026,
         };
         let boot = predict_boot(&read(kernel)?, &args.command_line, &read(initrd)?, profile);
-        let boot = boot.map_err(|why| refused(&why))?;
-        show(&mut shown, "rtmr1", json!(boot.rtmr1));
-        show(&mut shown, "rtmr2", json!(boot.rtmr2));
+        let boot = boot.map_err(Failure::new)?;
+        shown.add("rtmr1", boot.rtmr1);
+        shown.add("rtmr2", boot.rtmr2);
     }
     if let Some(log) = &args.event_log {
         let log = EventLog::parse(&read(log)?);
-        let registers: [Measurement; 4] = log.map_err(|why| refused(&why))?.replay();
+        let registers: [Measurement; 4] = log.map_err(Failure::new)?.replay();
         for (index, register) in registers.into_iter().enumerate() {
-            show(&mut shown, &format!("rtmr{index}"), json!(register));
+            shown.add(&format!("rtmr{index}"), register);
         }
     }
     Ok(shown)

@@ -1,17 +1,17 @@
 //! Inspects and verifies SEV-SNP reports, and fetches their certificates.
 
 use {
-    super::{FormArgs, Shown, hex, preset, read, refused, show, show_statement},
+    super::{FormArgs, Shown, preset, read, show_statement},
     crate::{failure::Failure, files::in_file},
     clap::Args,
+    data_encoding::HEXLOWER,
     mosaik::tee::{
         Platform, Refusal,
         snp::{
-            Authorities, Firmware, KeyService, KeyServiceError, Product, Report, Requirements,
-            RevocationLists, SigningKey, Statement, Ticket,
+            Authorities, Firmware, KeyService, Product, Report, Requirements, RevocationLists,
+            SigningKey, Statement, Ticket,
         },
     },
-    serde_json::json,
     std::{fs, path::PathBuf, time::SystemTime},
 };
 
@@ -110,20 +110,19 @@ impl VerifyArgs {
 
 impl KeyServiceArgs {
     async fn certify(&self, report: &Report) -> Result<Report, Failure> {
-        let usage = |why: KeyServiceError| Failure::usage(why.to_string());
         let mut service = if let Some(url) = &self.server {
             let service =
                 KeyService::at(url).map_err(|why| Failure::usage(format!("--server: {why}")))?;
-            service.with_env_certificates().map_err(usage)?
+            service.with_env_certificates().map_err(Failure::usage)?
         } else {
-            KeyService::from_env(preset()?).map_err(usage)?
+            KeyService::from_env(preset()?).map_err(Failure::usage)?
         };
         if let Some(roots) = &self.server_ca {
             service = service
                 .with_certificates(&read(roots)?)
                 .map_err(|why| in_file(roots, why))?;
         }
-        service.certify(report).await.map_err(|why| refused(&why))
+        service.certify(report).await.map_err(Failure::new)
     }
 }
 
@@ -149,48 +148,36 @@ fn report_in(bytes: &[u8]) -> Result<(Report, Option<Statement>), Refusal> {
 /// Shows the fields whose layout depends on the product line.
 fn show_processor(shown: &mut Shown, report: &Report, product: Product) {
     let firmware = report.firmware(product);
-    show(shown, "processor", json!(report.processor_id(product)));
-    show(shown, "bootloader", json!(firmware.bootloader));
-    show(shown, "tee", json!(firmware.tee));
-    show(shown, "snp", json!(firmware.snp));
-    show(shown, "microcode", json!(firmware.microcode));
+    shown.add("processor", report.processor_id(product));
+    shown.add("bootloader", firmware.bootloader);
+    shown.add("tee", firmware.tee);
+    shown.add("snp", firmware.snp);
+    shown.add("microcode", firmware.microcode);
     if let Some(fmc) = report.fmc(product) {
-        show(shown, "fmc", json!(fmc));
+        shown.add("fmc", fmc);
     }
 }
 
 fn show_guest(shown: &mut Shown, report: &Report) {
     let is_vlek = report.signing_key() == SigningKey::Vlek;
-    show(shown, "platform", json!(Platform::Snp.to_string()));
-    show(shown, "measurement", json!(hex(&report.measurement())));
-    show(shown, "host_data", json!(hex(&report.host_data())));
-    show(shown, "report_data", json!(hex(&report.report_data())));
-    show(
-        shown,
-        "signing_key",
-        json!(if is_vlek { "VLEK" } else { "VCEK" }),
-    );
+    shown.add("platform", Platform::Snp.to_string());
+    shown.add("measurement", HEXLOWER.encode(&report.measurement()));
+    shown.add("host_data", HEXLOWER.encode(&report.host_data()));
+    shown.add("report_data", HEXLOWER.encode(&report.report_data()));
+    shown.add("signing_key", if is_vlek { "VLEK" } else { "VCEK" });
 }
 
 pub(super) fn inspect(bytes: &[u8]) -> Result<Shown, Failure> {
-    let (report, statement) = report_in(bytes).map_err(|why| refused(&why))?;
-    let mut shown = Shown::new();
+    let (report, statement) = report_in(bytes).map_err(Failure::new)?;
+    let mut shown = Shown::default();
     if let Some(statement) = statement {
         show_statement(&mut shown, &statement)?;
     }
     show_guest(&mut shown, &report);
-    show(&mut shown, "version", json!(report.version()));
-    show(
-        &mut shown,
-        "policy",
-        json!(format!("{:#018x}", report.policy())),
-    );
-    show(&mut shown, "vmpl", json!(report.privilege_level()));
-    show(
-        &mut shown,
-        "certificate",
-        json!(!report.certificate().is_empty()),
-    );
+    shown.add("version", report.version());
+    shown.add("policy", format!("{:#018x}", report.policy()));
+    shown.add("vmpl", report.privilege_level());
+    shown.add("certificate", !report.certificate().is_empty());
     let names: Vec<_> = report
         .products()
         .iter()
@@ -201,7 +188,7 @@ pub(super) fn inspect(bytes: &[u8]) -> Result<Shown, Failure> {
     } else {
         names.join(" or ")
     };
-    show(&mut shown, "product", json!(names));
+    shown.add("product", names);
     // Product lines that a report does not tell apart have the same layout.
     if let Some(product) = report.products().first() {
         show_processor(&mut shown, &report, *product);
@@ -215,7 +202,7 @@ pub(super) async fn verify(
     args: &VerifyArgs,
     at: Option<SystemTime>,
 ) -> Result<Shown, Failure> {
-    let (mut report, _) = report_in(bytes).map_err(|why| refused(&why))?;
+    let (mut report, _) = report_in(bytes).map_err(Failure::new)?;
     let mut authorities = Authorities::AMD;
     if let Some(path) = &args.vlek_authority {
         authorities = authorities
@@ -255,15 +242,15 @@ pub(super) async fn verify(
         Refusal::NoCollateral(product) => Failure::new(format!(
             "the report comes from {product}, and --revocation-list is for another product line"
         )),
-        other => refused(&other),
+        other => Failure::new(other),
     })?;
-    let mut shown = Shown::new();
-    show(&mut shown, "genuine", json!(true));
+    let mut shown = Shown::default();
+    shown.add("genuine", true);
     show_guest(&mut shown, &report);
-    show(&mut shown, "product", json!(claims.product.name()));
+    shown.add("product", claims.product.name());
     show_processor(&mut shown, &report, claims.product);
     if let Some(provider) = claims.provider {
-        show(&mut shown, "provider", json!(provider));
+        shown.add("provider", provider);
     }
     Ok(shown)
 }
@@ -276,11 +263,7 @@ pub(super) async fn certificate(args: &CertificateArgs) -> Result<Shown, Failure
     let (report, _) = report_in(&bytes).map_err(|why| in_file(&args.file, why))?;
     let report = args.service.certify(&report).await?;
     fs::write(&args.output, report.certificate()).map_err(|why| in_file(&args.output, why))?;
-    let mut shown = Shown::new();
-    show(
-        &mut shown,
-        "certificate",
-        json!(args.output.display().to_string()),
-    );
+    let mut shown = Shown::default();
+    shown.add("certificate", args.output.display().to_string());
     Ok(shown)
 }

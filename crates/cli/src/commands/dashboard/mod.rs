@@ -9,9 +9,10 @@ mod server;
 pub(crate) use server::Server;
 
 use {
+    super::gateway::parse_address,
     crate::{failure::Failure, inspection::SourceArgs, session::interrupted},
     clap::Args,
-    std::net::{Ipv4Addr, SocketAddr},
+    std::net::SocketAddr,
 };
 
 pub(crate) const HELP: &str = "\
@@ -52,12 +53,7 @@ pub(crate) async fn run(args: DashboardArgs) -> Result<(), Failure> {
 }
 
 fn parse_loopback(text: &str) -> Result<SocketAddr, String> {
-    let text = text.trim().to_ascii_lowercase();
-    let port = text.strip_prefix("localhost:").unwrap_or(&text);
-    if let Ok(port) = port.parse::<u16>() {
-        return Ok((Ipv4Addr::LOCALHOST, port).into());
-    }
-    let Ok(address) = text.parse::<SocketAddr>() else {
+    let Ok(address) = parse_address(text) else {
         return Err("expected a port, or a loopback address such as 127.0.0.1:7667".to_owned());
     };
     if address.ip().is_loopback() {

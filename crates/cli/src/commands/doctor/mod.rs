@@ -9,7 +9,7 @@ use {
         args::{NetworkArgs, parse_wait},
         failure::Failure,
         inspection::overview::{Problem, Severity},
-        io::{output, shown::escape_controls},
+        io::{output, shown::escape_controls, units},
         names,
         session::{self, interrupted},
     },
@@ -277,8 +277,7 @@ fn look_at_name(facts: &Facts) -> Step {
 
 fn look_at_own_addresses(facts: &Facts) -> Step {
     let name = "own addresses";
-    let addresses: Vec<String> = facts.own.ip_addrs().map(ToString::to_string).collect();
-    let listed = some_of(&addresses);
+    let listed = some_of(facts.own.ip_addrs());
     let is_outside = facts.own.ip_addrs().any(|at| !at.ip().is_loopback());
     match (is_outside, facts.leaves_the_machine()) {
         (true, _) => step(name, State::Works, listed),
@@ -315,15 +314,10 @@ fn look_at_machine(facts: &Facts) -> Step {
         let text = format!("{text}, but one is in the similarly named network {other:?}");
         return step(name, State::Fails, text);
     }
-    let others: Vec<String> = facts
-        .here
-        .keys()
-        .map(|id| id.to_string()[..16].to_owned())
-        .collect();
-    if others.is_empty() {
+    if facts.here.is_empty() {
         step(name, State::Nothing, text)
     } else {
-        let others = some_of(&others);
+        let others = some_of(facts.here.keys().map(|id| id.to_string()[..16].to_owned()));
         let text = format!("{text}; there are programs in other networks: {others}");
         step(name, State::Nothing, text)
     }
@@ -444,17 +438,12 @@ fn look_at_peers(facts: &Facts) -> Vec<Step> {
         if steps.len() >= MAX_LISTED && !is_wanted {
             continue;
         }
-        let at: Vec<String> = attempt
-            .address
-            .ip_addrs()
-            .map(ToString::to_string)
-            .collect();
         if has_no_address(attempt) {
             let text = format!("no address is known for {peer}. {LOCATE}");
             steps.push(step("peer", State::Fails, text));
             continue;
         }
-        let at = some_of(&at);
+        let at = some_of(attempt.address.ip_addrs());
         let text = match &attempt.obstacle {
             Some(obstacle @ Obstacle::Unreachable(_)) if facts.known.contains(&peer) => {
                 format!("{peer} at {at}: {obstacle}. {ANNOUNCE}")
@@ -589,13 +578,12 @@ fn counted(nodes: usize) -> String {
     }
 }
 
-fn some_of(items: &[String]) -> String {
-    match (items.len(), items.get(..MAX_LISTED)) {
-        (0, _) => "-".to_owned(),
-        (all, Some(first)) if all > MAX_LISTED => {
-            format!("{} and {} more", first.join(", "), all - MAX_LISTED)
-        }
-        _ => items.join(", "),
+fn some_of(items: impl IntoIterator<Item: ToString>) -> String {
+    let mut items = items.into_iter();
+    let first = units::list(items.by_ref().take(MAX_LISTED), ", ");
+    match items.count() {
+        0 => first,
+        more => format!("{first} and {more} more"),
     }
 }
 

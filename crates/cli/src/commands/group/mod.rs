@@ -11,7 +11,7 @@ use {
         failure::Failure,
         io::{
             confirm::{confirm, warn_below_min_voters},
-            shown::escape_controls,
+            shown::print_json,
             units,
         },
         session::{is_interrupted, meanwhile, say, unless_interrupted},
@@ -70,7 +70,7 @@ async fn status(args: &StatusArgs) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     for (_, node) in &nodes {
         if args.json {
-            writeln!(out, "{}", escape_controls(&as_json(node)))?;
+            print_json(&as_json(node))?;
         } else {
             write!(out, "{}", as_text(node))?;
         }
@@ -187,32 +187,21 @@ async fn remove_member(args: &RemoveArgs) -> Result<(), Failure> {
 }
 
 fn node_text(node: &NodeOverview) -> String {
-    let mut text = String::new();
-    // Writing to memory does not fail.
-    let _ = write!(
-        text,
-        "{}",
-        if node.running {
-            "running"
-        } else {
-            "not running"
-        }
-    );
-    if let Some(id) = &node.node {
-        let _ = write!(text, "  node {}", id.short());
-    }
-    if let Some(network) = &node.network {
-        let _ = write!(text, "  network {}", network.short());
-    }
-    if node.in_memory {
-        text.push_str("  in memory");
+    let state = if node.running {
+        "running"
     } else {
-        let _ = write!(text, "  {} on disk", units::bytes(node.disk_bytes as f64));
-    }
-    if let Some(process) = node.process {
-        let _ = write!(text, "  process {process}");
-    }
-    text
+        "not running"
+    };
+    let mut parts = vec![state.to_owned()];
+    parts.extend(node.node.map(|id| format!("node {}", id.short())));
+    parts.extend(node.network.map(|id| format!("network {}", id.short())));
+    parts.push(if node.in_memory {
+        "in memory".to_owned()
+    } else {
+        format!("{} on disk", units::bytes(node.disk_bytes as f64))
+    });
+    parts.extend(node.process.map(|id| format!("process {id}")));
+    parts.join("  ")
 }
 
 /// Returns the node's groups. Each topic of a shared log follows as if it had a group of its own, with

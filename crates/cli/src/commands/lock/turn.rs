@@ -53,7 +53,7 @@ impl Turn {
         let attempt = || -> Result<_, Failure> {
             // The servers' clients would hold the lock at the same time as a host.
             let is_host = match node.reservation() {
-                Some(why @ Reservation::Refused) => return Err(Failure::new(why.to_string())),
+                Some(why @ Reservation::Refused) => return Err(Failure::new(why)),
                 Some(_) => false,
                 None => !has_keeper(node),
             };

@@ -163,7 +163,7 @@ fn verify(args: &VerifyArgs) -> Result<(), Failure> {
 
 impl From<Refusal> for Failure {
     fn from(why: Refusal) -> Self {
-        Self::new(why.to_string())
+        Self::new(why)
     }
 }
 

@@ -7,7 +7,7 @@ use {
         args::Span,
         failure::Failure,
         inspection::text::sections,
-        io::{confirm::confirm, shown::escape_controls, units},
+        io::{confirm::confirm, shown::print_json, units},
         names,
         session::{say, unless_interrupted},
         terminal::text::{printable, safe},
@@ -15,7 +15,7 @@ use {
     clap::{Args, ValueEnum},
     mosaik::{
         inspect::TopicReport,
-        topics::{self, Config, Error, Start, WhenFull},
+        topics::{self, Error, Start, WhenFull},
     },
     std::io::{self, IsTerminal, Write},
 };
@@ -114,24 +114,18 @@ pub(super) async fn list(args: &ListArgs) -> Result<(), Failure> {
                     }
                 }
             };
-            let listed = args.client.timeout.bound(
-                listed,
-                || 0,
-                || "no server has listed the topics".to_owned(),
-            );
+            let standstill = "no server has listed the topics";
+            let listed = args.client.timeout.bound(listed, || 0, standstill);
             let topics = unless_interrupted(listed).await??;
             if topics.is_empty() {
                 say!("there are no topics that this node may use");
             } else if !args.json {
                 return print(&topics);
             }
-            Ok(topics.iter().try_for_each(|topic| {
-                writeln!(
-                    io::stdout(),
-                    "{}",
-                    escape_controls(&serde_json::json!(topic).to_string())
-                )
-            })?)
+            for topic in &topics {
+                print_json(&serde_json::json!(topic))?;
+            }
+            Ok(())
         })
         .await
 }
@@ -141,18 +135,16 @@ pub(super) async fn configure(args: &ConfigureArgs) -> Result<(), Failure> {
         Policy::Refuse => WhenFull::Refuse,
         Policy::DropOldest => WhenFull::DropOldest,
     });
-    let config = policy
-        .into_iter()
-        .fold(args.tickets.config(), Config::when_full);
-    let config = args
-        .max_bytes
-        .into_iter()
-        .fold(config, Config::with_max_bytes);
-    let config = args
-        .max_age
-        .into_iter()
-        .map(|age| age.time)
-        .fold(config, Config::with_max_age);
+    let mut config = args.tickets.config();
+    if let Some(policy) = policy {
+        config = config.when_full(policy);
+    }
+    if let Some(max) = args.max_bytes {
+        config = config.with_max_bytes(max);
+    }
+    if let Some(age) = args.max_age {
+        config = config.with_max_age(age.time);
+    }
     args.target
         .run(async |topic| {
             let has_limits = args.max_bytes.is_some() || args.max_age.is_some() || policy.is_some();

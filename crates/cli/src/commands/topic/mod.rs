@@ -17,6 +17,7 @@ use {
     },
     clap::{Args, Subcommand, builder::NonEmptyStringValueParser},
     core::time::Duration,
+    data_encoding::HEXLOWER,
     mosaik::{
         Network,
         dynamic::Value,
@@ -87,11 +88,7 @@ impl Client {
         &self,
         work: impl AsyncFnOnce(&Network) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let network = session::start(
-            self.role
-                .apply_as_client(self.network.builder(Vec::new())?)?,
-        )
-        .await?;
+        let network = self.role.join_as_client(&self.network).await?;
         let outcome = Box::pin(work(&network)).await;
         network.close().await;
         outcome
@@ -199,6 +196,5 @@ fn headers(item: &Item<Value>) -> serde_json::Value {
 
 /// Returns the hex digits of an ordering key, unless it is text.
 fn binary_key(key: &[u8]) -> Option<String> {
-    let digits = key.iter().map(|byte| format!("{byte:02x}"));
-    (str::from_utf8(key).is_err() || key.contains(&0)).then(|| digits.collect())
+    (str::from_utf8(key).is_err() || key.contains(&0)).then(|| HEXLOWER.encode(key))
 }

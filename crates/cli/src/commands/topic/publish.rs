@@ -22,7 +22,7 @@ use {
             Receipt,
         },
     },
-    std::io::{self, IsTerminal, Write},
+    std::io::{self, Write},
 };
 
 pub(super) const HELP: &str = "\
@@ -128,12 +128,7 @@ impl PubArgs {
     }
 
     fn item(&self, line: &[u8], publisher: &Publisher<Value>) -> Result<Publish, Failure> {
-        let line = str::from_utf8(line).map_err(|_| Failure::usage("it is not UTF-8"))?;
-        if line.contains('\0') {
-            return Err(Failure::usage(
-                "it has a zero byte; is it UTF-16 without a byte-order mark?",
-            ));
-        }
+        let line = input::text_of(line)?;
         input::warn_of_carriage_returns(line.as_bytes());
         let value = self.value(line, publisher)?;
         let of = |path: &Option<String>| path.as_ref().map(|path| field(&value, path)).transpose();
@@ -233,9 +228,7 @@ pub(super) async fn run(args: &PubArgs) -> Result<(), Failure> {
                 .iter()
                 .try_for_each(|offset| writeln!(io::stdout(), "{offset}"))?);
         }
-        if io::stdin().is_terminal() {
-            say!("reading one item per line from standard input; end it with Ctrl-D");
-        }
+        input::prompt("one item per line");
         let (mut input, mut numbers) = (input::read(io::stdin(), Framing::Lines)?, 1..);
         let (mut held, mut held_bytes) = (Vec::new(), 0);
         while let Some(lines) = input.recv().await {

@@ -14,7 +14,7 @@ use {
     bytes::Bytes,
     chrono::{DateTime, SecondsFormat},
     clap::Args,
-    core::{cell::Cell, time::Duration},
+    core::cell::Cell,
     mosaik::{
         Criteria,
         dynamic::Value,
@@ -26,8 +26,6 @@ use {
 };
 
 const BATCH_BYTES: usize = 256 << 10;
-/// How long to keep flushing the output after a signal.
-const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 pub(crate) struct ReadArgs {
@@ -99,28 +97,17 @@ impl ReadArgs {
         output: &Output,
         skipped: &Cell<u64>,
     ) -> Result<(), Failure> {
-        let reader = self
+        let mut reader = self
             .filter
             .reader(topic.reader(self.from))
             .with_criteria(self.criteria.clone().unwrap_or_default());
-        let mut reader = if self.until_end {
-            reader.until_end()
-        } else {
-            reader
-        };
-        let (timeout, standstill) = (&self.target.client.timeout, || {
-            "no item was received".to_owned()
-        });
-        timeout
-            .bound(
-                searching(
-                    reader.online(),
-                    "waiting for the servers, or for the topic to be created",
-                ),
-                || 0,
-                standstill,
-            )
-            .await??;
+        if self.until_end {
+            reader = reader.until_end();
+        }
+        let (timeout, standstill) = (&self.target.client.timeout, "no item was received");
+        let waiting = "waiting for the servers, or for the topic to be created";
+        let online = searching(reader.online(), waiting);
+        timeout.bound(online, || 0, standstill).await??;
         let (mut left, mut text) = (self.count.map_or(u64::MAX, u64::from), String::new());
         let outcome = loop {
             if left == 0 {
@@ -169,10 +156,7 @@ pub(super) async fn run(args: &ReadArgs) -> Result<(), Failure> {
         }
     });
     let outcome = outcome.await;
-    tokio::select! {
-        written = output.finish() => written?,
-        () = interrupted().then(|()| tokio::time::sleep(FLUSH_TIMEOUT)) => return Err(Failure::interrupted()),
-    };
+    output.finish_unless_interrupted().await?;
     match skipped.get() {
         0 => outcome,
         count => outcome.and(Err(Failure::lost(format!(

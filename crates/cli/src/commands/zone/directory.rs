@@ -167,9 +167,7 @@ pub(super) fn sign(
     let newest = previous.map_or(0, |previous| previous.version());
     let version = version.unwrap_or(newest.saturating_add(1));
     if version <= newest {
-        return Err(Failure::usage(
-            ManifestError::Outdated { version, newest }.to_string(),
-        ));
+        return Err(Failure::usage(ManifestError::Outdated { version, newest }));
     }
     let expires = (SystemTime::now() + valid_for).into();
     let manifest = Manifest::sign(&zone, &secret, version, expires, rules);
@@ -182,9 +180,7 @@ pub(super) fn show(path: &Path) -> Result<(), Failure> {
     let manifest = read_manifest(path)?;
     print(&manifest)?;
     if SystemTime::from(manifest.expires()) <= SystemTime::now() {
-        return Err(Failure::new(
-            ManifestError::Expired(manifest.expires()).to_string(),
-        ));
+        return Err(Failure::new(ManifestError::Expired(manifest.expires())));
     }
     Ok(())
 }

@@ -71,9 +71,7 @@ pub(super) async fn run(
 
 fn failure(error: &OwnerError) -> Failure {
     match error {
-        OwnerError::Timeout(_) | OwnerError::TooFewGuests { .. } => {
-            Failure::timeout(error.to_string())
-        }
+        OwnerError::Timeout(_) | OwnerError::TooFewGuests { .. } => Failure::timeout(error),
         OwnerError::Incomplete(_)
         | OwnerError::TooFewDisks { .. }
         | OwnerError::EvictsMajority { .. } => Failure::new(format!("{error} (--force)")),
@@ -81,7 +79,7 @@ fn failure(error: &OwnerError) -> Failure {
             "{error}; use that manifest, or sign yours with --manifest-version {}",
             newest.saturating_add(1)
         )),
-        _ => Failure::new(error.to_string()),
+        _ => Failure::new(error),
     }
 }
 
