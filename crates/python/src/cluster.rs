@@ -33,16 +33,20 @@ fn described(object: &Object) -> serde_json::Value {
     })
 }
 
+fn selection(name: Option<&str>, kind: Option<&str>) -> Selection {
+    let named = name.map_or_else(Selection::all, Selection::from);
+    kind.into_iter().fold(named, Selection::with_kind)
+}
+
 #[pymethods]
 impl Cluster {
     #[new]
     fn new(node: &Node, secret: Option<String>, timeout: Seconds) -> Result<Self> {
         node.with(|network| {
-            let servers = keepers::Cluster::new(network).with_timeout(timeout.0);
-            let servers = secret
-                .as_deref()
-                .into_iter()
-                .fold(servers, keepers::Cluster::with_secret);
+            let mut servers = keepers::Cluster::new(network).with_timeout(timeout.0);
+            if let Some(secret) = secret.as_deref() {
+                servers = servers.with_secret(secret);
+            }
             Ok(Self {
                 node: node.clone(),
                 servers: Arc::new(Owned::new(servers)),
@@ -52,12 +56,8 @@ impl Cluster {
 
     fn objects(&self, name: Option<String>, kind: Option<String>) -> Operation {
         let servers = Arc::clone(&self.servers);
-        let chosen = name.as_deref().map_or_else(Selection::all, Selection::from);
-        let chosen = kind
-            .as_deref()
-            .into_iter()
-            .fold(chosen, Selection::with_kind);
-        self.node.read("a server", async move {
+        let chosen = selection(name.as_deref(), kind.as_deref());
+        self.node.ask(async move {
             let objects = servers.list(chosen).await?.objects;
             json(&objects.iter().map(described).collect::<Vec<_>>())
         })
@@ -65,10 +65,7 @@ impl Cluster {
 
     fn remove(&self, name: &str, kind: Option<String>, id: Option<String>) -> Operation {
         let servers = Arc::clone(&self.servers);
-        let chosen = kind
-            .as_deref()
-            .into_iter()
-            .fold(Selection::from(name), Selection::with_kind);
+        let chosen = selection(Some(name), kind.as_deref());
         let chosen = id.as_deref().into_iter().fold(chosen, Selection::with_id);
         self.node
             .write(async move { json(&keepers::Cluster::drop(&servers, chosen).await?) })

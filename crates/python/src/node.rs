@@ -82,19 +82,18 @@ impl Settings {
         } else {
             Network::builder(name)
         };
-        node = self
-            .role()?
-            .into_iter()
-            .fold(node, NetworkBuilder::with_role);
-        node = self.port.into_iter().fold(node, NetworkBuilder::with_port);
-        node = self
-            .data_dir
-            .iter()
-            .fold(node, NetworkBuilder::with_data_dir);
-        node = self
-            .credentials
-            .iter()
-            .fold(node, NetworkBuilder::with_credentials_file);
+        if let Some(role) = self.role()? {
+            node = node.with_role(role);
+        }
+        if let Some(port) = self.port {
+            node = node.with_port(port);
+        }
+        if let Some(directory) = &self.data_dir {
+            node = node.with_data_dir(directory);
+        }
+        if let Some(file) = &self.credentials {
+            node = node.with_credentials_file(file);
+        }
         if let Some(key) = &self.network_key {
             node = node.with_network_key(key);
         }
@@ -272,6 +271,14 @@ impl Node {
         work: impl Future<Output = Result<T>> + Send + 'static,
     ) -> Operation {
         self.operation(awaited, Some(false), work)
+    }
+
+    /// Like [`Node::read`], for work that waits for a server.
+    pub(crate) fn ask<T: Output>(
+        &self,
+        work: impl Future<Output = Result<T>> + Send + 'static,
+    ) -> Operation {
+        self.read("a server", work)
     }
 
     /// Wraps work that may take effect even if it is abandoned.

@@ -39,26 +39,18 @@ settings! {
 
 impl Settings {
     fn config(&self) -> Config {
-        let config = self
-            .max_bytes
-            .into_iter()
-            .fold(Config::default(), Config::with_max_bytes);
-        let config = self
-            .max_age
-            .iter()
-            .map(|it| it.0)
-            .fold(config, Config::with_max_age);
-        let config = self
-            .drop_oldest
-            .iter()
-            .map(|it| {
-                if *it {
-                    WhenFull::DropOldest
-                } else {
-                    WhenFull::Refuse
-                }
-            })
-            .fold(config, Config::when_full);
+        let mut config = Config::default();
+        if let Some(max) = self.max_bytes {
+            config = config.with_max_bytes(max);
+        }
+        if let Some(Seconds(age)) = self.max_age {
+            config = config.with_max_age(age);
+        }
+        config = match self.drop_oldest {
+            Some(true) => config.when_full(WhenFull::DropOldest),
+            Some(false) => config.when_full(WhenFull::Refuse),
+            None => config,
+        };
         let config = require(
             config,
             &self.publisher_tickets,
@@ -135,7 +127,7 @@ type Filter = (Option<Vec<u8>>, Option<Vec<u8>>);
 #[pyfunction]
 pub(crate) fn list_topics(node: &Node) -> Result<Operation> {
     let any = node.with(|network| Ok(topics::Topic::<Value>::new(network, "")))?;
-    Ok(node.read("a server", async move { json(&any.list_all().await?) }))
+    Ok(node.ask(async move { json(&any.list_all().await?) }))
 }
 
 const fn receipt(receipt: topics::Receipt) -> (u64, Option<bool>) {
@@ -194,15 +186,12 @@ impl Topic {
     #[new]
     fn new(node: &Node, codec: &Codec, settings: Settings) -> Result<Self> {
         node.with(|network| {
-            let topic = topics::Topic::with_config(network, &settings.name, settings.config())
+            let mut topic = topics::Topic::with_config(network, &settings.name, settings.config())
                 .with_timeout(settings.timeout.0);
-            Ok(Self::of(
-                node,
-                codec
-                    .stored_shape()?
-                    .into_iter()
-                    .fold(topic, topics::Topic::with_shape),
-            ))
+            if let Some(shape) = codec.stored_shape()? {
+                topic = topic.with_shape(shape);
+            }
+            Ok(Self::of(node, topic))
         })
     }
 
@@ -222,7 +211,7 @@ impl Topic {
             codec.shape().is_none() && !items.is_empty(),
         );
         let publisher = self.publisher().clone();
-        Ok(self.node.read("a server", async move {
+        Ok(self.node.ask(async move {
             if needs_types {
                 publisher.online().await?;
             }
@@ -300,15 +289,10 @@ impl Topic {
             }
             reader = reader.with_criteria(criteria);
         }
-        Ok(Reader(Exclusive::new(
-            &self.node,
-            "reader",
-            if until_end {
-                reader.until_end()
-            } else {
-                reader
-            },
-        )?))
+        if until_end {
+            reader = reader.until_end();
+        }
+        Exclusive::new(&self.node, "reader", reader).map(Reader)
     }
 
     fn worker(
@@ -353,9 +337,7 @@ impl Topic {
 
     fn status(&self) -> Result<Operation> {
         let topic = self.topic()?;
-        Ok(self
-            .node
-            .read("a server", async move { json(&topic.status().await?) }))
+        Ok(self.node.ask(async move { json(&topic.status().await?) }))
     }
 
     /// Returns how many items the limits remove.
@@ -392,11 +374,7 @@ impl Topic {
 
     fn pending(&self, group: &str) -> Result<PendingItems> {
         let _runtime = self.node.enter()?;
-        Ok(PendingItems(Exclusive::new(
-            &self.node,
-            "listing",
-            self.handle.pending(group),
-        )?))
+        Exclusive::new(&self.node, "listing", self.handle.pending(group)).map(PendingItems)
     }
 
     /// Without an offset, retries all dead letters. The result is the number of items.
@@ -469,7 +447,7 @@ impl PendingItems {
                 Ok(item.map(|it| (it.offset, it.key, work::fields(it.progress))))
             })
         });
-        self.0.node.read("a server", next)
+        self.0.node.ask(next)
     }
 }
 

@@ -20,7 +20,10 @@ use {
         GroupId, Network,
         collections::{
             CollectionConfig, Error,
-            dynamic::{CollectionType, Found, Search},
+            dynamic::{
+                CollectionType, DynamicMap, DynamicMapClient, DynamicQueue, DynamicQueueClient,
+                Found, Search,
+            },
         },
         dynamic::{Shape, Value},
         groups::ConsensusConfig,
@@ -72,6 +75,46 @@ pub(super) trait Client: Clone + Send + Sync + 'static {
         false
     }
 }
+
+macro_rules! dynamic_clients {
+    ($($client:ty => $replica:ty),*) => {$(
+        impl Client for $client {
+            type Replica = $replica;
+
+            fn open(
+                network: &Network,
+                name: &str,
+                of: &CollectionType,
+                config: CollectionConfig,
+            ) -> Opened<Self> {
+                Self::open(network, name, of, config)
+            }
+
+            fn keep(
+                network: &Network,
+                name: &str,
+                of: &CollectionType,
+                config: CollectionConfig,
+            ) -> Opened<$replica> {
+                <$replica>::open(network, name, of, config)
+            }
+
+            async fn online(&self) -> Opened<()> {
+                self.online().await
+            }
+
+            fn has_new_meaning(&self) -> bool {
+                self.has_new_meaning()
+            }
+
+            async fn is_empty(&self) -> Opened<bool> {
+                Ok(self.len().await? == 0)
+            }
+        }
+    )*};
+}
+
+dynamic_clients!(DynamicMapClient => DynamicMap, DynamicQueueClient => DynamicQueue);
 
 /// The collections that a program's hints allow.
 pub(super) struct Wanted {
@@ -140,12 +183,10 @@ impl Wanted {
             }
         }
         Ok(Self {
-            new,
             nested,
             keys: hinted,
             value,
-            version: None,
-            min_voters: None,
+            ..Self::from(new)
         })
     }
 

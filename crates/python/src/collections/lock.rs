@@ -89,28 +89,25 @@ impl Lock {
     #[staticmethod]
     fn open(node: &Node, is_many: bool, lease: Seconds, settings: Settings) -> Operation {
         let (owner, wanted) = (node.clone(), Wanted::from);
-        node.read(
-            "a server",
-            in_background(async move {
-                let (node, handle) = if is_many {
-                    let wanted = wanted(CollectionType::from_description(LOCKS));
-                    let (node, locks, _) = wanted
-                        .connect::<LocksClient>(&owner, &settings, None)
-                        .await?;
-                    (node, Handle::Many(locks.with_lease(lease.0)))
-                } else {
-                    let wanted = wanted(CollectionType::lock());
-                    let (node, lock, _) = wanted
-                        .connect::<LockClient>(&owner, &settings, None)
-                        .await?;
-                    (node, Handle::One(lock.with_lease(lease.0)))
-                };
-                Ok(Self {
-                    node,
-                    handle: Arc::new(Owned::new(handle)),
-                })
-            }),
-        )
+        node.ask(in_background(async move {
+            let (node, handle) = if is_many {
+                let wanted = wanted(CollectionType::from_description(LOCKS));
+                let (node, locks, _) = wanted
+                    .connect::<LocksClient>(&owner, &settings, None)
+                    .await?;
+                (node, Handle::Many(locks.with_lease(lease.0)))
+            } else {
+                let wanted = wanted(CollectionType::lock());
+                let (node, lock, _) = wanted
+                    .connect::<LockClient>(&owner, &settings, None)
+                    .await?;
+                (node, Handle::One(lock.with_lease(lease.0)))
+            };
+            Ok(Self {
+                node,
+                handle: Arc::new(Owned::new(handle)),
+            })
+        }))
     }
 
     fn acquire(&self, name: String, waits: bool) -> Operation {

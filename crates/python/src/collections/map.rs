@@ -1,7 +1,7 @@
 //! [`Map`], and its listings and watches.
 
 use {
-    super::finding::{Client, Opened, Settings, Wanted, in_any_form, migration::Migration},
+    super::finding::{Settings, Wanted, in_any_form, migration::Migration},
     crate::{
         codec::{Codec, Data},
         exclusive::Exclusive,
@@ -13,50 +13,15 @@ use {
     },
     futures::{FutureExt, StreamExt, stream::BoxStream},
     mosaik::{
-        Network,
         collections::{
-            Change, CollectionConfig, Update,
-            dynamic::{CollectionType, DynamicMap, DynamicMapClient, MapChange},
+            Change, Update,
+            dynamic::{CollectionType, DynamicMapClient, MapChange},
         },
         dynamic::Value,
     },
     pyo3::prelude::*,
     std::{collections::HashSet, sync::Arc},
 };
-
-impl Client for DynamicMapClient {
-    type Replica = DynamicMap;
-
-    fn open(
-        network: &Network,
-        name: &str,
-        of: &CollectionType,
-        config: CollectionConfig,
-    ) -> Opened<Self> {
-        Self::open(network, name, of, config)
-    }
-
-    fn keep(
-        network: &Network,
-        name: &str,
-        of: &CollectionType,
-        config: CollectionConfig,
-    ) -> Opened<DynamicMap> {
-        DynamicMap::open(network, name, of, config)
-    }
-
-    async fn online(&self) -> Opened<()> {
-        self.online().await
-    }
-
-    fn has_new_meaning(&self) -> bool {
-        self.has_new_meaning()
-    }
-
-    async fn is_empty(&self) -> Opened<bool> {
-        Ok(self.len().await? == 0)
-    }
-}
 
 #[pyclass(frozen)]
 pub(crate) struct Map {
@@ -88,14 +53,10 @@ impl Map {
             Wanted::keyed(key, value, CollectionType::map)?,
             node.clone(),
         );
-        Ok(node.read(
-            "a server",
-            started(async move {
-                let (node, client, (_, key_form)) =
-                    wanted.connect(&owner, &settings, source).await?;
-                Ok((Self::of(&node, client), key_form))
-            })?,
-        ))
+        Ok(node.ask(started(async move {
+            let (node, client, (_, key_form)) = wanted.connect(&owner, &settings, source).await?;
+            Ok((Self::of(&node, client), key_form))
+        })?))
     }
 
     fn fenced(&self, token: &Token) -> Result<Self> {
@@ -115,18 +76,14 @@ impl Map {
 
     fn get(&self, key: Data) -> Operation {
         let map = Arc::clone(&self.client);
-        self.node.read(
-            "a server",
-            async move { Ok(map.get(&key.0).await?.map(Data)) },
-        )
+        self.node
+            .ask(async move { Ok(map.get(&key.0).await?.map(Data)) })
     }
 
     fn contains(&self, key: Data) -> Operation {
         let map = Arc::clone(&self.client);
-        self.node.read(
-            "a server",
-            async move { Ok(map.contains_key(&key.0).await?) },
-        )
+        self.node
+            .ask(async move { Ok(map.contains_key(&key.0).await?) })
     }
 
     fn contains_each(&self, keys: Vec<Data>) -> Operation {
@@ -135,13 +92,12 @@ impl Map {
             let map = Arc::clone(&map);
             async move { map.contains_key(&key).await }
         });
-        self.node.read("a server", found)
+        self.node.ask(found)
     }
 
     fn size(&self) -> Operation {
         let map = Arc::clone(&self.client);
-        self.node
-            .read("a server", async move { Ok(map.len().await?) })
+        self.node.ask(async move { Ok(map.len().await?) })
     }
 
     fn insert(&self, entries: Vec<(Data, Data)>, ttl: Option<Seconds>) -> Operation {
@@ -226,21 +182,13 @@ impl Map {
             .client
             .entries(prefix)
             .map(|entry| Ok((false, vec![present(entry?)])));
-        Ok(Entries(Exclusive::new(
-            &self.node,
-            "listing",
-            batches.boxed(),
-        )?))
+        Exclusive::new(&self.node, "listing", batches.boxed()).map(Entries)
     }
 
     fn changes(&self, prefix: &str) -> Result<Entries> {
         let _runtime = self.node.enter()?;
         let batches = self.client.changes(prefix).map(|update| batch(update?));
-        Ok(Entries(Exclusive::new(
-            &self.node,
-            "watch",
-            batches.boxed(),
-        )?))
+        Exclusive::new(&self.node, "watch", batches.boxed()).map(Entries)
     }
 }
 

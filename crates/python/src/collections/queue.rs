@@ -1,9 +1,7 @@
 //! [`Queue`], and the claims on its jobs.
 
 use {
-    super::finding::{
-        Client, Opened, Settings, Wanted, in_any_form, migration::Migration, queue_type,
-    },
+    super::finding::{Settings, Wanted, in_any_form, migration::Migration, queue_type},
     crate::{
         codec::{Codec, Data},
         exclusive::Exclusive,
@@ -17,11 +15,10 @@ use {
     core::time::Duration,
     futures::TryStreamExt,
     mosaik::{
-        Network,
         collections::{
-            CollectionConfig, Error, Progress, RetryPolicy,
+            Error, Progress, RetryPolicy,
             client::Listing,
-            dynamic::{CollectionType, DynamicClaim, DynamicQueue, DynamicQueueClient},
+            dynamic::{DynamicClaim, DynamicQueueClient},
         },
         dynamic::Value,
     },
@@ -31,40 +28,6 @@ use {
 
 /// How often a verdict is sent if its outcome stays unknown.
 const VERDICT_ATTEMPTS: u32 = 3;
-
-impl Client for DynamicQueueClient {
-    type Replica = DynamicQueue;
-
-    fn open(
-        network: &Network,
-        name: &str,
-        of: &CollectionType,
-        config: CollectionConfig,
-    ) -> Opened<Self> {
-        Self::open(network, name, of, config)
-    }
-
-    fn keep(
-        network: &Network,
-        name: &str,
-        of: &CollectionType,
-        config: CollectionConfig,
-    ) -> Opened<DynamicQueue> {
-        DynamicQueue::open(network, name, of, config)
-    }
-
-    async fn online(&self) -> Opened<()> {
-        self.online().await
-    }
-
-    fn has_new_meaning(&self) -> bool {
-        self.has_new_meaning()
-    }
-
-    async fn is_empty(&self) -> Opened<bool> {
-        Ok(self.len().await? == 0)
-    }
-}
 
 fn lost() -> Failure {
     Kind::LeaseLost.of("the job's lease has ended, so another worker may repeat the job")
@@ -136,6 +99,22 @@ pub(crate) struct Queue {
     is_bounded: bool,
 }
 
+impl Queue {
+    fn with_client(
+        &self,
+        derive: impl FnOnce(&DynamicQueueClient) -> DynamicQueueClient,
+    ) -> Result<Self> {
+        self.node.with(|_| {
+            Ok(Self {
+                node: self.node.clone(),
+                client: Arc::new(Owned::new(derive(&self.client))),
+                key_outline: self.key_outline.clone(),
+                is_bounded: self.is_bounded,
+            })
+        })
+    }
+}
+
 #[pymethods]
 impl Queue {
     #[staticmethod]
@@ -149,44 +128,26 @@ impl Queue {
         let source = migration.as_deref().map(Migration::source);
         let wanted = Wanted::keyed(key, value, queue_type)?;
         let owner = node.clone();
-        Ok(node.read(
-            "a server",
-            started(async move {
-                let (node, client, (of, key_form)) =
-                    wanted.connect(&owner, &settings, source).await?;
-                Ok((
-                    Self {
-                        node,
-                        client: Arc::new(Owned::new(client)),
-                        key_outline: of.key_outline().to_owned(),
-                        is_bounded: of.is_bounded(),
-                    },
-                    key_form,
-                ))
-            })?,
-        ))
+        Ok(node.ask(started(async move {
+            let (node, client, (of, key_form)) = wanted.connect(&owner, &settings, source).await?;
+            Ok((
+                Self {
+                    node,
+                    client: Arc::new(Owned::new(client)),
+                    key_outline: of.key_outline().to_owned(),
+                    is_bounded: of.is_bounded(),
+                },
+                key_form,
+            ))
+        })?))
     }
 
     fn lossy(&self) -> Result<Self> {
-        self.node.with(|_| {
-            Ok(Self {
-                node: self.node.clone(),
-                client: Arc::new(Owned::new(self.client.lossy())),
-                key_outline: self.key_outline.clone(),
-                is_bounded: self.is_bounded,
-            })
-        })
+        self.with_client(DynamicQueueClient::lossy)
     }
 
     fn with_write_id(&self, id: &[u8]) -> Result<Self> {
-        self.node.with(|_| {
-            Ok(Self {
-                node: self.node.clone(),
-                client: Arc::new(Owned::new(self.client.with_write_id(id))),
-                key_outline: self.key_outline.clone(),
-                is_bounded: self.is_bounded,
-            })
-        })
+        self.with_client(|client| client.with_write_id(id))
     }
 
     /// The result is `false` if the queue has the key.
@@ -237,19 +198,13 @@ impl Queue {
 
     fn get(&self, key: Data) -> Operation {
         let queue = Arc::clone(&self.client);
-        self.node.read(
-            "a server",
-            async move { Ok(queue.get(&key.0).await?.map(Data)) },
-        )
+        self.node
+            .ask(async move { Ok(queue.get(&key.0).await?.map(Data)) })
     }
 
     fn pending(&self) -> Result<PendingJobs> {
         let _runtime = self.node.enter()?;
-        Ok(PendingJobs(Exclusive::new(
-            &self.node,
-            "listing",
-            self.client.pending(),
-        )?))
+        Exclusive::new(&self.node, "listing", self.client.pending()).map(PendingJobs)
     }
 
     fn retry(&self, key: Data) -> Operation {
@@ -294,13 +249,12 @@ impl Queue {
             let queue = Arc::clone(&queue);
             async move { queue.contains_key(&key).await }
         });
-        self.node.read("a server", found)
+        self.node.ask(found)
     }
 
     fn size(&self) -> Operation {
         let queue = Arc::clone(&self.client);
-        self.node
-            .read("a server", async move { Ok(queue.len().await?) })
+        self.node.ask(async move { Ok(queue.len().await?) })
     }
 
     fn remove(&self, key: Data) -> Operation {
@@ -336,7 +290,7 @@ impl PendingJobs {
                 Ok(job.map(|(key, progress)| (Data(key), work::fields(progress))))
             })
         });
-        self.0.node.read("a server", next)
+        self.0.node.ask(next)
     }
 }
 

@@ -186,9 +186,10 @@ fn serve<D: Payload>(
     builder: Builder<'_, D, D, D>,
     signature: &Signature,
     is_streaming: bool,
+    concurrency: usize,
     inbox: Arc<Inbox>,
 ) -> Result<Drain> {
-    let builder = identify!(builder, signature);
+    let builder = identify!(builder.with_max_concurrent(concurrency), signature);
     let handler = if is_streaming {
         builder.serve_stream(move |request, context| {
             stream::unfold(Call::begin(&inbox, request, context), |mut call| async {
@@ -226,26 +227,21 @@ impl Handler {
         concurrency: usize,
     ) -> Result<Self> {
         let inbox = Arc::<Inbox>::default();
-        let drain = node.with(|network| match signature.shapes()? {
-            Some(shapes) => serve(
-                network
-                    .functions()
-                    .handler()
-                    .with_shapes(shapes)
-                    .with_max_concurrent(concurrency),
-                &signature,
-                is_streaming,
-                Arc::clone(&inbox),
-            ),
-            None => serve::<Raw>(
-                network
-                    .functions()
-                    .handler()
-                    .with_max_concurrent(concurrency),
-                &signature,
-                is_streaming,
-                Arc::clone(&inbox),
-            ),
+        let drain = node.with(|network| {
+            let (functions, inbox) = (network.functions(), Arc::clone(&inbox));
+            match signature.shapes()? {
+                Some(shapes) => {
+                    let builder = functions.handler().with_shapes(shapes);
+                    serve(builder, &signature, is_streaming, concurrency, inbox)
+                }
+                None => serve::<Raw>(
+                    functions.handler(),
+                    &signature,
+                    is_streaming,
+                    concurrency,
+                    inbox,
+                ),
+            }
         })?;
         Ok(Self {
             inbox: Owned::new(inbox),

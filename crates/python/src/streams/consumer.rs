@@ -47,26 +47,21 @@ impl Settings {
     fn build<D: Payload>(
         &self,
         node: &Node,
-        builder: Builder<'_, D>,
+        mut builder: Builder<'_, D>,
     ) -> Result<Box<dyn Receiving>> {
-        let mut criteria: Criteria = self
-            .r#where
-            .as_ref()
-            .map(|it| parse("criteria", it))
-            .transpose()?
-            .unwrap_or_default();
+        let mut criteria = match &self.r#where {
+            Some(text) => parse("criteria", text)?,
+            None => Criteria::default(),
+        };
         if self.history > 0 {
             criteria = criteria.last(self.history);
         }
-        let builder = self
-            .share
-            .as_deref()
-            .into_iter()
-            .fold(builder, Builder::share);
-        let builder = self
-            .services
-            .iter()
-            .fold(builder, mosaik::streams::consumer::Builder::require_service);
+        if let Some(name) = self.share.as_deref() {
+            builder = builder.share(name);
+        }
+        for name in &self.services {
+            builder = builder.require_service(name);
+        }
         let consumer = require(builder, &self.require_ticket, Builder::require_ticket)
             .with_stream_id(&*self.name)
             .with_criteria(criteria)

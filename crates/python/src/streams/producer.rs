@@ -37,19 +37,17 @@ settings! {
 impl Settings {
     fn build<D: Payload>(&self, builder: Builder<'_, D>) -> Result<Box<dyn Sending>> {
         let minimum = self.min_consumers;
-        let builder = builder
+        let mut builder = builder
             .with_stream_id(&*self.name)
             .disconnect_lagging(!self.lossless)
             .with_history(self.history)
             .online_when(move |it| it.minimum_of(minimum));
-        let builder = self
-            .buffer
-            .into_iter()
-            .fold(builder, Builder::with_buffer_size);
-        let builder = self
-            .services
-            .iter()
-            .fold(builder, mosaik::streams::producer::Builder::require_service);
+        if let Some(size) = self.buffer {
+            builder = builder.with_buffer_size(size);
+        }
+        for name in &self.services {
+            builder = builder.require_service(name);
+        }
         let built = require(builder, &self.require_ticket, Builder::require_ticket).build();
         let producer = built.map_err(|_| {
             Failure::invalid(format_args!(
