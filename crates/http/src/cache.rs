@@ -36,7 +36,7 @@ impl<K: Eq + Hash, V> Cache<K, V> {
         let mut entries = self.0.lock();
         if entries
             .peek(key)
-            .is_some_and(|it| Arc::ptr_eq(&it.0, value))
+            .is_some_and(|(cached, _)| Arc::ptr_eq(cached, value))
         {
             entries.pop(key);
         }

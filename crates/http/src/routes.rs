@@ -47,10 +47,8 @@ const fn query(name: &'static str, form: Form, about: &'static str) -> Param {
 
 const fn header(name: &'static str, form: Form, about: &'static str) -> Param {
     Param {
-        name,
         is_header: true,
-        form,
-        about,
+        ..query(name, form, about)
     }
 }
 

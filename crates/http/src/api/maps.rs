@@ -4,7 +4,7 @@ use {
     super::{DEFAULT_PAGE, leases::Lease},
     crate::{
         caller::Context,
-        events::{self, Event, Position, Source},
+        events::{self, Event, Opening, Position, Source, Starting},
         json::{self, object, text},
         objects::{self, Choice, Shapes},
         problem::{Kind, Problem},
@@ -12,11 +12,7 @@ use {
         response::Reply,
         routes::{AFTER, FENCE, IF_MATCH, IF_NONE_MATCH, LAST_EVENT_ID, LIMIT, PREFIX, SINCE, TTL},
     },
-    futures::{
-        StreamExt, TryStreamExt,
-        future::BoxFuture,
-        stream::{self, BoxStream},
-    },
+    futures::{StreamExt, TryStreamExt, stream},
     mosaik::{
         Digest,
         collections::{Change, dynamic::DynamicMapClient},
@@ -237,10 +233,7 @@ impl Source for Watch {
         ["map", &self.name, &self.prefix]
     }
 
-    fn start<'a>(
-        &'a self,
-        context: &'a Context,
-    ) -> BoxFuture<'a, Result<Option<Position>, Problem>> {
+    fn start<'a>(&'a self, context: &'a Context) -> Starting<'a> {
         Box::pin(async {
             // A feed may have events already, so each reader's right is checked here.
             if open(context, &self.name, false).await?.0.is_empty().await? {
@@ -250,11 +243,7 @@ impl Source for Watch {
         })
     }
 
-    fn open<'a>(
-        &'a self,
-        context: &'a Context,
-        from: Option<Position>,
-    ) -> BoxFuture<'a, Result<BoxStream<'static, Result<Event, Problem>>, Problem>> {
+    fn open<'a>(&'a self, context: &'a Context, from: Option<Position>) -> Opening<'a> {
         Box::pin(async move {
             let (map, shapes) = open(context, &self.name, false).await?;
             let pieces = map.follow(&self.prefix, from.map(|it| (it.history, it.at)));

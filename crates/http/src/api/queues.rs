@@ -60,11 +60,10 @@ pub(crate) async fn put(request: &Request) -> Result<Reply, Problem> {
     };
     let priority = priority.parse().map_err(malformed)?;
     let id = params.idempotency_key()?;
-    let (queue, shapes) = open(&request.context, &request.names[0], true).await?;
-    let queue = id.map_or_else(
-        || Arc::clone(&queue),
-        |id| Arc::new(queue.with_write_id(id)),
-    );
+    let (mut queue, shapes) = open(&request.context, &request.names[0], true).await?;
+    if let Some(id) = id {
+        queue = Arc::new(queue.with_write_id(id));
+    }
     let key = json::key(&request.names[1], &shapes.key)?;
     let value = json::fitted(&request.body, &shapes.values)?;
     let (delay, must_be_absent) = (params.millis(&DELAY), params.get(&IF_NONE_MATCH).is_some());
@@ -96,11 +95,10 @@ pub(crate) async fn get(request: &Request) -> Result<Reply, Problem> {
 
 pub(crate) async fn delete(request: &Request) -> Result<Reply, Problem> {
     let id = request.params.idempotency_key()?;
-    let (queue, shapes) = open(&request.context, &request.names[0], false).await?;
-    let queue = id.map_or_else(
-        || Arc::clone(&queue),
-        |id| Arc::new(queue.with_write_id(id)),
-    );
+    let (mut queue, shapes) = open(&request.context, &request.names[0], false).await?;
+    if let Some(id) = id {
+        queue = Arc::new(queue.with_write_id(id));
+    }
     let version = queue
         .remove(&json::key(&request.names[1], &shapes.key)?)
         .await

@@ -52,15 +52,16 @@ async fn start(source: &dyn Source, context: &Context) -> Result<Option<Position
     source.start(context).await
 }
 
+pub(crate) type Starting<'a> = BoxFuture<'a, Result<Option<Position>, Problem>>;
+pub(crate) type Opening<'a> =
+    BoxFuture<'a, Result<BoxStream<'static, Result<Event, Problem>>, Problem>>;
+
 pub(crate) trait Source: Send + Sync {
     /// Sources with equal keys have the same events.
     fn key(&self) -> [&str; 3];
 
     /// Checks that the caller can use the object, and returns where its reader starts.
-    fn start<'a>(
-        &'a self,
-        context: &'a Context,
-    ) -> BoxFuture<'a, Result<Option<Position>, Problem>>;
+    fn start<'a>(&'a self, context: &'a Context) -> Starting<'a>;
 
     /// Notes that `problem` delays the start. Returns an id for a reader that would otherwise miss events by reconnecting.
     fn postpone(&self, _problem: &Problem) -> Option<Position> {
@@ -68,11 +69,7 @@ pub(crate) trait Source: Send + Sync {
     }
 
     /// Returns the events after `from`. The first comes at once, even if it is [quiet](Event::quiet).
-    fn open<'a>(
-        &'a self,
-        context: &'a Context,
-        from: Option<Position>,
-    ) -> BoxFuture<'a, Result<BoxStream<'static, Result<Event, Problem>>, Problem>>;
+    fn open<'a>(&'a self, context: &'a Context, from: Option<Position>) -> Opening<'a>;
 }
 
 /// What an event does to its reader's position.

@@ -5,7 +5,7 @@ use {
     crate::{
         api::DEFAULT_PAGE,
         caller::Context,
-        events::{self, Event, Position, Source},
+        events::{self, Event, Opening, Position, Source, Starting},
         json::{self, number, object, text},
         problem::{Kind, Problem},
         request::Request,
@@ -15,7 +15,6 @@ use {
     core::time::Duration,
     futures::{
         StreamExt, TryStreamExt,
-        future::BoxFuture,
         stream::{self, BoxStream},
     },
     mosaik::{
@@ -196,10 +195,7 @@ impl Source for Reading {
         ["topic", &self.name, &self.key]
     }
 
-    fn start<'a>(
-        &'a self,
-        context: &'a Context,
-    ) -> BoxFuture<'a, Result<Option<Position>, Problem>> {
+    fn start<'a>(&'a self, context: &'a Context) -> Starting<'a> {
         Box::pin(async { self.position(context).await.map(Some) })
     }
 
@@ -221,11 +217,7 @@ impl Source for Reading {
         Some(position)
     }
 
-    fn open<'a>(
-        &'a self,
-        context: &'a Context,
-        from: Option<Position>,
-    ) -> BoxFuture<'a, Result<BoxStream<'static, Result<Event, Problem>>, Problem>> {
+    fn open<'a>(&'a self, context: &'a Context, from: Option<Position>) -> Opening<'a> {
         Box::pin(async move {
             let from = from.expect("a topic's readers always have a position");
             let events = self
