@@ -8,7 +8,7 @@ use {
         server::Shared,
         session::{Client, Socket, next, write},
     },
-    bytes::{BufMut, Bytes, BytesMut},
+    bytes::Bytes,
     iroh_base::{PublicKey, Signature},
 };
 
@@ -76,14 +76,9 @@ pub(crate) async fn handshake(
 ) -> Result<Client, HandshakeError> {
     let challenge = mosaik_primitives::Digest::random();
     let challenge = &challenge.as_bytes()[..16];
-    let mut question = BytesMut::with_capacity(1 + challenge.len());
-    question.put_u8(CHALLENGE);
-    question.put_slice(challenge);
-    let asked = write(socket, question.freeze()).await;
-    let answer = match asked {
-        Ok(()) => next(socket).await.ok_or(HandshakeError::Failed)?,
-        Err(_) => return Err(HandshakeError::Failed),
-    };
+    let asked = write(socket, [&[CHALLENGE], challenge].concat().into()).await;
+    asked.map_err(|_| HandshakeError::Failed)?;
+    let answer = next(socket).await.ok_or(HandshakeError::Failed)?;
     let Some(peer) = signer(&answer, challenge, &shared.urls) else {
         deny(socket, "signature invalid").await;
         return Err(HandshakeError::Failed);
@@ -118,12 +113,9 @@ pub(crate) async fn handshake(
 
 async fn deny(socket: &mut Socket, why: &str) {
     let end = why.floor_char_boundary(REASON_BYTES);
-    let mut denial = BytesMut::with_capacity(2 + end);
-    denial.put_u8(DENIED);
-    denial.put_u8(end as u8);
-    denial.put_slice(&why.as_bytes()[..end]);
+    let denial = [&[DENIED, end as u8], &why.as_bytes()[..end]].concat();
     // Best effort: the client may have disconnected.
-    let _ = write(socket, denial.freeze()).await;
+    let _ = write(socket, denial.into()).await;
 }
 
 /// Verifies a challenge response and returns the client's key.

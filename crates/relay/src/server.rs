@@ -21,7 +21,6 @@ use {
     parking_lot::Mutex,
     std::{
         collections::HashMap,
-        io,
         net::{IpAddr, SocketAddr},
         sync::Arc,
     },
@@ -318,19 +317,14 @@ pub(crate) async fn serve_http<S>(stream: S, shared: Arc<Shared>, permit: Shared
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let answer = |request: Request<Incoming>| {
-        let response = http::answer(request, &shared, &permit);
-        core::future::ready(Ok::<Response<http::Body>, Infallible>(response))
-    };
-    respond(stream, answer).await;
+    respond(stream, |request| http::answer(request, &shared, &permit)).await;
 }
 
-async fn respond<S, A, F>(stream: S, answer: A)
+async fn respond<S>(stream: S, answer: impl Fn(Request<Incoming>) -> Response<http::Body>)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    A: Fn(Request<Incoming>) -> F,
-    F: Future<Output = Result<Response<http::Body>, Infallible>>,
 {
+    let answer = move |request| core::future::ready(Ok::<_, Infallible>(answer(request)));
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HANDSHAKE_TIMEOUT)
@@ -345,20 +339,18 @@ where
 
 async fn serve_metrics(listener: TcpListener, shared: Arc<Shared>) {
     loop {
-        let accepted: io::Result<_> = listener.accept().await;
-        let Ok((stream, _)) = accepted else {
+        let Ok((stream, _)) = listener.accept().await else {
             tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             continue;
         };
         // Scrapes are infrequent, so serve them one at a time.
         respond(stream, |request| {
-            let response = if request.uri().path() == "/metrics" {
+            if request.uri().path() == "/metrics" {
                 let head = http::text(hyper::StatusCode::OK, "text/plain; version=0.0.4");
                 http::with(head, shared.metrics.show())
             } else {
                 http::with(http::text(hyper::StatusCode::NOT_FOUND, ""), "")
-            };
-            core::future::ready(Ok(response))
+            }
         })
         .await;
     }

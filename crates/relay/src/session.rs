@@ -6,11 +6,11 @@ use {
         handshake::Version,
         metrics::Counted,
         rate::TokenBucket,
-        registry::{Outgoing, Registration, Registry},
+        registry::{Name, Outgoing, Registration},
         server::Shared,
         share::{QuotaPermit, Verdict},
     },
-    bytes::{BufMut, Bytes, BytesMut},
+    bytes::{Bytes, BytesMut},
     chrono::Utc,
     core::time::Duration,
     futures::{SinkExt, StreamExt},
@@ -105,24 +105,17 @@ pub(crate) async fn serve(mut socket: Socket, client: Client, shared: Arc<Shared
     let sent_to = session.run(&mut socket).await;
     // Best effort: the client may have disconnected.
     let _ = timeout(WRITE_TIMEOUT, socket.close()).await;
-    notify_disconnect(&shared.registry, name, sent_to, &shared);
+    notify_disconnect(name, sent_to, &shared);
 }
 
 /// Notifies the peers in `sent_to` that the client `name` has disconnected. Does nothing if
 /// the client still has another connection.
-fn notify_disconnect(
-    registry: &Registry,
-    name: crate::registry::Name,
-    sent_to: HashSet<[u8; 32]>,
-    shared: &Shared,
-) {
+fn notify_disconnect(name: Name, sent_to: HashSet<[u8; 32]>, shared: &Shared) {
+    let registry = &shared.registry;
     if registry.has(&name) {
         return;
     }
-    let mut message = BytesMut::with_capacity(KEY.end);
-    message.put_u8(kind::GONE);
-    message.put_slice(&name.1);
-    let message = message.freeze();
+    let message = Bytes::from([&[kind::GONE], &name.1[..]].concat());
     for peer in sent_to {
         registry.send(&(name.0, peer), message.clone(), &shared.metrics);
     }
