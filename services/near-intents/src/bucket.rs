@@ -1,9 +1,6 @@
 //! [`Bucket`]: a token bucket.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    time::Instant,
-};
+use {parking_lot::Mutex, std::time::Instant};
 
 /// Limits the rate of some work, and allows bursts. It starts full.
 pub(crate) struct Bucket {
@@ -30,8 +27,7 @@ impl Bucket {
 
     /// Takes `amount` tokens, or none if there are too few. Returns whether it took them.
     pub(crate) fn take(&self, amount: f64, now: Instant) -> bool {
-        // Ignore poisoning, because nothing can panic while the lock is held.
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         let (then, left) = state.unwrap_or((now, self.burst));
         let grown = now.saturating_duration_since(then).as_secs_f64() * self.per_second;
         let left = (left + grown).min(self.burst);
@@ -42,8 +38,7 @@ impl Bucket {
 
     /// Returns tokens that were taken for work that another limit then refused.
     pub(crate) fn refund(&self, amount: f64) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, left)) = &mut *state {
+        if let Some((_, left)) = &mut *self.state.lock() {
             *left += amount;
         }
     }

@@ -1,9 +1,11 @@
 //! [`FailureLog`]: a rate-limited log of failures that are retried.
 
-use std::{
-    fmt::Display,
-    sync::{Mutex, PoisonError},
-    time::{Duration, Instant},
+use {
+    parking_lot::Mutex,
+    std::{
+        fmt::Display,
+        time::{Duration, Instant},
+    },
 };
 
 /// The minimum interval between lines. Thousands of operations can fail for the same reason.
@@ -23,8 +25,7 @@ impl FailureLog {
     }
 
     pub(crate) fn add(&self, why: &dyn Display) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let (count, logged) = &mut *state;
+        let (count, logged) = &mut *self.state.lock();
         *count += 1;
         if logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
             let operations = self.operations;

@@ -14,9 +14,9 @@ use {
         auction::{CANCELLATIONS_PER_SETTLEMENT, Needs},
         gas::{self, TGAS},
     },
+    parking_lot::Mutex,
     std::{
         collections::HashMap,
-        sync::{Mutex, PoisonError},
         time::{Duration, Instant},
     },
     tokio::sync::{Semaphore, SemaphorePermit},
@@ -208,7 +208,7 @@ impl Streams {
             return self.strangers.take_gas(proposal, assessment);
         };
         let (_, tgas) = cost(proposal, assessment)?;
-        let mut accounts = self.accounts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut accounts = self.accounts.lock();
         if accounts.len() >= MAX_ACCOUNTS {
             // The limit on all accounts together still holds.
             accounts.clear();

@@ -2,10 +2,8 @@
 
 use {
     near_intents_core::Hash,
-    std::{
-        collections::HashMap,
-        sync::{Arc, Mutex, MutexGuard, PoisonError},
-    },
+    parking_lot::Mutex,
+    std::{collections::HashMap, sync::Arc},
     tokio::sync::watch,
 };
 
@@ -21,13 +19,8 @@ pub(crate) struct Waiter<'w> {
 }
 
 impl Waiters {
-    fn lock(&self) -> MutexGuard<'_, HashMap<Hash, watch::Sender<()>>> {
-        // Ignore poisoning, because nothing can panic while the lock is held.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn register(&self, id: Hash) -> Waiter<'_> {
-        let news = Some(self.lock().entry(id).or_default().subscribe());
+        let news = Some(self.0.lock().entry(id).or_default().subscribe());
         Waiter {
             waiters: self,
             id,
@@ -36,7 +29,7 @@ impl Waiters {
     }
 
     pub(crate) fn wake(&self, id: &Hash) {
-        if let Some(news) = self.lock().get(id) {
+        if let Some(news) = self.0.lock().get(id) {
             news.send_replace(());
         }
     }
@@ -55,7 +48,7 @@ impl Waiter<'_> {
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
         self.news = None;
-        let mut all = self.waiters.lock();
+        let mut all = self.waiters.0.lock();
         if all.get(&self.id).is_some_and(watch::Sender::is_closed) {
             all.remove(&self.id);
         }

@@ -10,6 +10,7 @@ use {
         UniqueId,
         futures::{StreamExt, stream::FuturesUnordered},
     },
+    parking_lot::Mutex,
     reqwest::{
         Client, StatusCode, Url,
         header::{self, HeaderValue},
@@ -20,10 +21,7 @@ use {
         error::Error,
         net::IpAddr,
         ops::Range,
-        sync::{
-            Mutex, MutexGuard, PoisonError,
-            atomic::{AtomicUsize, Ordering},
-        },
+        sync::atomic::{AtomicUsize, Ordering},
         time::Duration,
     },
     tokio::{
@@ -227,7 +225,12 @@ impl Rpc {
     /// Returns the first server from `at` on with the shortest pause left, and that pause.
     fn soonest(&self, at: usize) -> (usize, Duration) {
         let (count, now) = (self.servers.len(), Instant::now());
-        let pause = |server: usize| (server, self.servers[server].resumes().duration_since(now));
+        let pause = |server: usize| {
+            (
+                server,
+                self.servers[server].resumes.lock().duration_since(now),
+            )
+        };
         let pauses = (at..at + count).map(|index| pause(index % count));
         pauses
             .min_by_key(|(_, pause)| *pause)
@@ -287,10 +290,6 @@ impl Server {
         })
     }
 
-    fn resumes(&self) -> MutexGuard<'_, Instant> {
-        self.resumes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn unavailable(&self, why: &str) -> RpcError {
         RpcError::Unavailable(format!("{}: {}", self.name, quoted(why)))
     }
@@ -323,7 +322,7 @@ impl Server {
                 (response.headers().get(header::RETRY_AFTER)).map(HeaderValue::to_str)
             && let Some(pause) = retry_after(value, now_ms())
         {
-            let mut resumes = self.resumes();
+            let mut resumes = self.resumes.lock();
             *resumes = (Instant::now() + pause.min(MAX_PAUSE)).max(*resumes);
         }
         while let Some(chunk) = response.chunk().await.map_err(failed)? {

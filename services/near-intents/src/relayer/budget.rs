@@ -4,10 +4,8 @@
 
 use {
     super::queue::Class,
-    std::{
-        sync::{Mutex, PoisonError},
-        time::{Duration, Instant},
-    },
+    parking_lot::Mutex,
+    std::time::{Duration, Instant},
 };
 
 const PERIOD: Duration = Duration::from_hours(1);
@@ -34,7 +32,7 @@ impl Budget {
 
     /// Takes `tgas` from the budget, or returns the reason to give to the client.
     pub(super) fn spend(&self, class: Class, tgas: u64, now: Instant) -> Result<(), String> {
-        let mut full = self.full.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut full = self.full.lock();
         let mut after = *full;
         let shares = SHARES.iter().take_while(|(from, ..)| *from <= class);
         for (at, (_, share, name)) in after.iter_mut().zip(shares) {

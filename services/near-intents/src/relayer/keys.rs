@@ -12,9 +12,9 @@ use {
     },
     mosaik::futures::future::join_all,
     near_intents_core::{AccountId, FunctionCall, Hash, SignedTransaction, Transaction},
+    parking_lot::Mutex,
     std::{
         collections::BTreeSet,
-        sync::{Mutex, MutexGuard, PoisonError},
         time::{Duration, Instant},
     },
     tokio::sync::Notify,
@@ -54,11 +54,6 @@ pub(super) struct Turn<'k> {
 
 /// A place among those who wait for a turn.
 struct Place<'k>(&'k Keys, Rank);
-
-/// Ignores poisoning, because nothing can panic while these locks are held.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 impl Keys {
     pub(super) fn new(mut all: Vec<Credentials>) -> Self {
@@ -120,7 +115,7 @@ impl Keys {
 
     /// Waits for a key. The lowest rank is served first.
     pub(super) async fn take(&self, rank: Rank) -> Turn<'_> {
-        lock(&self.waiting).insert(rank);
+        self.waiting.lock().insert(rank);
         let _place = Place(self, rank);
         loop {
             let changed = self.changed.notified();
@@ -132,22 +127,22 @@ impl Keys {
     }
 
     fn try_take(&self, rank: Rank) -> Option<&Key> {
-        let waiting = lock(&self.waiting);
+        let waiting = self.waiting.lock();
         if waiting.first() != Some(&rank) {
             return None;
         }
         // A key that cannot pay for one transaction may still pay for a smaller one.
         let takes_any = self.trouble().is_some();
-        let mut free = self.iter().filter(|key| !lock(&key.state).is_taken);
+        let mut free = self.iter().filter(|key| !key.state.lock().is_taken);
         let key = free.find(|key| takes_any || key.trouble().is_none())?;
-        lock(&key.state).is_taken = true;
+        key.state.lock().is_taken = true;
         Some(key)
     }
 }
 
 impl Key {
     pub(super) fn trouble(&self) -> Option<String> {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         let refused = (state.refused.as_ref()).filter(|(at, _)| at.elapsed() < REFUSED_PERIOD);
         let why = state.defect.as_ref().or(refused.map(|(_, why)| why))?;
         Some(format!("{} cannot send: {why}", self.credentials.account))
@@ -156,7 +151,7 @@ impl Key {
     /// Changes the state, and logs if that makes the key unusable.
     fn update(&self, change: impl FnOnce(&mut State)) {
         let was_usable = self.trouble().is_none();
-        change(&mut lock(&self.state));
+        change(&mut self.state.lock());
         if let Some(why) = self.trouble().filter(|_| was_usable) {
             eprintln!("{why}");
         }
@@ -216,7 +211,7 @@ impl Turn<'_> {
         call: FunctionCall,
     ) -> Result<(SignedTransaction, u64), RpcError> {
         let (signer, key) = self.key.credentials.access_key();
-        let mut last = lock(&self.key.state).nonce;
+        let mut last = self.key.state.lock().nonce;
         if last.is_none() {
             last = (contract.access_key(&signer, key, None).await?).map(|key| key.nonce);
         }
@@ -237,14 +232,14 @@ impl Turn<'_> {
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
-        lock(&self.key.state).is_taken = false;
+        self.key.state.lock().is_taken = false;
         self.keys.changed.notify_waiters();
     }
 }
 
 impl Drop for Place<'_> {
     fn drop(&mut self) {
-        lock(&self.0.waiting).remove(&self.1);
+        self.0.waiting.lock().remove(&self.1);
         self.0.changed.notify_waiters();
     }
 }

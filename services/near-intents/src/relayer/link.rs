@@ -16,9 +16,10 @@ use {
         Hash,
         auction::{ChainCommand, Command, Needs, Reading},
     },
+    parking_lot::{Mutex, MutexGuard},
     std::{
         fmt::Display,
-        sync::{Arc, Mutex, MutexGuard, PoisonError},
+        sync::Arc,
         time::{Duration, Instant},
     },
 };
@@ -38,7 +39,7 @@ pub(super) struct Link {
     pub(super) keys: Arc<Keys>,
     pub(super) budget: Arc<Budget>,
     failures: Arc<FailureLog>,
-    unsent: Arc<parking_lot::Mutex<Option<Unsent>>>,
+    unsent: Arc<Mutex<Option<Unsent>>>,
     state: Mutex<State>,
 }
 
@@ -106,8 +107,7 @@ impl Link {
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
-        // Ignore poisoning, because nothing can panic while the lock is held.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     pub(super) fn trouble(&self) -> Option<String> {
