@@ -28,7 +28,7 @@ pub(crate) async fn run(
     if settings.funding.credentials.is_empty() {
         return Err("in a market with a `charter`, an auctioneer needs --credentials".into());
     }
-    let chain = shared::connect(&market, &settings.funding).await?;
+    let chain = settings.funding.connect(&market).await?;
     let network = node.join(&market, "auctioneer").await?;
     if network.data_dir().is_none() {
         return Err("in a market with a `charter`, an auctioneer needs --data-dir".into());

@@ -4,7 +4,11 @@
 //! stores nothing. Instead, each relayer that takes over starts a new chain from the group's ledger.
 
 use {
-    super::{budget::Budget, keys::Keys, link::Link},
+    super::{
+        budget::Budget,
+        keys::Keys,
+        link::{Connection, Link},
+    },
     crate::{
         Failure,
         council::Council,
@@ -68,9 +72,12 @@ impl BuiltIn {
             ..market.rpc.clone()
         };
         self.chain = Some(chain);
-        let contract = Contract::new(Rpc::new(&endpoints)?, market.rules.contract.clone());
-        let (keys, budget) = (Keys::new(keys), Budget::new(u64::MAX));
-        let link = Link::new(me, council.clone(), contract, keys, budget);
+        let connection = Connection {
+            contract: Contract::new(Rpc::new(&endpoints)?, market.rules.contract.clone()),
+            keys: Keys::new(keys),
+            budget: Budget::new(u64::MAX),
+        };
+        let link = Link::new(me, council.clone(), connection);
         let mut needs = council.stale(0).await?;
         for account in &self.funded {
             needs.account(account).tokens = ASSETS.iter().map(Asset::token).collect();

@@ -9,9 +9,11 @@ use {
         Failure,
         council::Council,
         failures::FailureLog,
+        health::Kind,
         market::Market,
         near::{Block, Contract, Rpc, RpcError},
     },
+    mosaik::{Network, inspect::Subject},
     near_intents_core::{
         Hash,
         auction::{ChainCommand, Command, Needs, Reading},
@@ -60,6 +62,13 @@ pub(super) struct State {
 /// How many calls to send a new transaction have failed in a row, and when and why the last did.
 type Unsent = (u32, Instant, String);
 
+/// What a relayer reads and sends with.
+pub(crate) struct Connection {
+    pub(super) contract: Contract,
+    pub(super) keys: Keys,
+    pub(super) budget: Budget,
+}
+
 /// Fails on errors in the configuration, but not if the chain is only unreachable.
 pub(super) async fn connect(market: &Market, keys: &Keys) -> Result<Contract, Failure> {
     let contract = Contract::new(Rpc::new(&market.rpc)?, market.rules.contract.clone());
@@ -72,20 +81,27 @@ pub(super) async fn connect(market: &Market, keys: &Keys) -> Result<Contract, Fa
     checked.map(|()| contract)
 }
 
+/// Includes the first trouble of these links in the node's reports, until the result is dropped.
+pub(super) fn inspect(
+    network: &Network,
+    links: Vec<Arc<Link>>,
+    subject: Subject,
+) -> impl Sized + use<> {
+    network.extend_reports(move |report| {
+        let trouble = links.iter().find_map(|link| link.trouble());
+        let problem = trouble.map(|why| Kind::IdleRelayer.problem(subject.clone(), why));
+        report.problems.extend(problem);
+    })
+}
+
 impl Link {
-    pub(super) fn new(
-        me: Hash,
-        council: Council,
-        contract: Contract,
-        keys: Keys,
-        budget: Budget,
-    ) -> Arc<Self> {
+    pub(super) fn new(me: Hash, council: Council, connection: Connection) -> Arc<Self> {
         Arc::new(Self {
             me,
             council,
-            contract: Arc::new(contract),
-            keys: Arc::new(keys),
-            budget: Arc::new(budget),
+            contract: Arc::new(connection.contract),
+            keys: Arc::new(connection.keys),
+            budget: Arc::new(connection.budget),
             failures: Arc::new(FailureLog::new("calls to the chain")),
             unsent: Arc::default(),
             state: Mutex::default(),
@@ -128,6 +144,16 @@ impl Link {
     pub(super) fn note_failure(&self, why: &dyn Display) {
         self.state().failed = Some(Instant::now());
         self.failures.add(why);
+    }
+
+    /// Takes the outcome of a poll, and logs when the chain becomes unreadable or readable again.
+    pub(super) fn note_poll(&self, unreadable: Option<String>) {
+        let before = std::mem::replace(&mut self.state().unreadable, unreadable.clone());
+        match (before, unreadable) {
+            (None, Some(why)) => eprintln!("cannot read the chain: {why}; retrying"),
+            (Some(_), None) => eprintln!("the chain can be read again"),
+            _ => {}
+        }
     }
 
     pub(super) fn note_sent(&self) {

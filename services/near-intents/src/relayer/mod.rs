@@ -36,16 +36,14 @@ use {
         Failure,
         council::Council,
         credentials::Credentials,
-        health::Kind,
         machine::{Notice, Overview, Seat},
         market::{ACCOUNTS, Market},
-        near::Contract,
         node::Node,
     },
     budget::Budget,
     built_in::BuiltIn,
     keys::Keys,
-    link::Link,
+    link::{Connection, Link},
     mosaik::UniqueId,
     near_intents_core::{
         AccountId, Hash,
@@ -105,18 +103,18 @@ pub(crate) struct Funding {
 
 impl Funding {
     /// Reads the keys, and checks them on the chain.
-    async fn connect(&self, market: &Market) -> Result<(Contract, Keys), Failure> {
+    pub(crate) async fn connect(&self, market: &Market) -> Result<Connection, Failure> {
         if self.credentials.is_empty() {
             return Err("a relayer with --config needs --credentials".into());
         }
         let read = |path: &PathBuf| Credentials::load(path, self.account.as_ref());
-        let keys = Keys::new(
-            self.credentials
-                .iter()
-                .map(read)
-                .collect::<Result<_, _>>()?,
-        );
-        Ok((link::connect(market, &keys).await?, keys))
+        let credentials: Result<_, _> = self.credentials.iter().map(read).collect();
+        let keys = Keys::new(credentials?);
+        Ok(Connection {
+            contract: link::connect(market, &keys).await?,
+            keys,
+            budget: Budget::new(self.gas_budget),
+        })
     }
 }
 
@@ -158,11 +156,10 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
     let mut relayer = Relayer::new(&council, &notices, node, in_flight);
     drop(notices);
     let mut watching = JoinSet::new();
-    if let Some((contract, keys)) = external {
-        let (me, account) = keys.identity();
+    if let Some(connection) = external {
+        let (me, account) = connection.keys.identity();
         relayer.me = me;
-        let budget = Budget::new(settings.funding.gas_budget);
-        let link = Link::new(relayer.me, council.clone(), contract, keys, budget);
+        let link = Link::new(me, council.clone(), connection);
         watching.spawn(Watch::start(Arc::clone(&link)).await?.run());
         println!("relays as {account}");
         relayer.link = Some(link);
@@ -177,13 +174,8 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
         }
         println!("deposits are made");
     }
-    let (link, subject) = (relayer.link.clone(), market.subject());
-    let _inspected = network.extend_reports(move |report| {
-        let trouble = link.as_ref().and_then(|link| link.trouble());
-        report
-            .problems
-            .extend(trouble.map(|why| Kind::IdleRelayer.problem(subject.clone(), why)));
-    });
+    let links = Vec::from_iter(relayer.link.clone());
+    let _inspected = link::inspect(&network, links, market.subject());
     let Some(count) = settings.settlements else {
         loop {
             tokio::select! {

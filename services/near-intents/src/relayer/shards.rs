@@ -4,10 +4,12 @@
 //! the gas budget and `max_in_flight`.
 
 use {
-    super::{Relayer, Settings, budget::Budget, link::Link, watch::Watch},
-    crate::{
-        Failure, council::Council, health::Kind, market::Market, node::Node, shards::Councils,
+    super::{
+        Relayer, Settings,
+        link::{self, Link},
+        watch::Watch,
     },
+    crate::{Failure, council::Council, market::Market, node::Node, shards::Councils},
     mosaik::futures::future::try_join_all,
     std::{convert::Infallible, sync::Arc, time::Duration},
     tokio::{sync::Semaphore, time::timeout},
@@ -28,12 +30,11 @@ pub(super) async fn run(
                 .into(),
         );
     }
-    let (contract, keys) = settings.funding.connect(market).await?;
+    let connection = settings.funding.connect(market).await?;
     let network = node.join(market, "relayer").await?;
     let (councils, notices) = Councils::join(node, &network, market).await?;
-    let (me, account) = keys.identity();
-    let budget = Budget::new(settings.funding.gas_budget);
-    let first = Link::new(me, councils.all[0].clone(), contract, keys, budget);
+    let (me, account) = connection.keys.identity();
+    let first = Link::new(me, councils.all[0].clone(), connection);
     let links: Vec<_> = (councils.all.iter())
         .map(|council| first.for_shard(council.clone()))
         .collect();
@@ -44,12 +45,7 @@ pub(super) async fn run(
         relay(relayer, Arc::clone(link))
     });
     let relayers = try_join_all(relayers);
-    let subject = market.subject();
-    let _inspected = network.extend_reports(move |report| {
-        let trouble = links.iter().find_map(|link| link.trouble());
-        let problem = trouble.map(|why| Kind::IdleRelayer.problem(subject.clone(), why));
-        report.problems.extend(problem);
-    });
+    let _inspected = link::inspect(&network, links, market.subject());
     println!("relays as {account}");
     tokio::select! {
         failed = relayers => failed.map(drop),

@@ -5,18 +5,17 @@
 
 use {
     super::{
-        Funding, MAX_PARKED, MAX_READINGS, POLL_INTERVAL, budget::Budget, keys::Keys, link::Link,
-        queue::Queue, settle,
+        MAX_PARKED, MAX_READINGS, POLL_INTERVAL,
+        link::{self, Connection, Link},
+        queue::Queue,
+        settle,
     },
     crate::{
         Failure,
         byzantine::{self, Member, Want},
         council::Council,
-        health::Kind,
         machine::Notice,
-        market::Market,
         meter,
-        near::Contract,
     },
     mosaik::Network,
     near_intents_core::{
@@ -44,13 +43,6 @@ const HEALTH_INTERVAL: Duration = Duration::from_secs(2);
 const PROBE_INTERVAL: Duration = Duration::from_secs(40);
 const KEY_INTERVAL: Duration = Duration::from_mins(5);
 
-pub(crate) struct Chain(Contract, Keys, Budget);
-
-pub(crate) async fn connect(market: &Market, funding: &Funding) -> Result<Chain, Failure> {
-    let (contract, keys) = funding.connect(market).await?;
-    Ok(Chain(contract, keys, Budget::new(funding.gas_budget)))
-}
-
 struct Relayer {
     link: Arc<Link>,
     member: Arc<Member>,
@@ -66,12 +58,12 @@ pub(crate) async fn run(
     network: &Network,
     council: Council,
     member: Arc<Member>,
-    Chain(contract, keys, budget): Chain,
+    connection: Connection,
     mut notices: Receiver<Notice>,
 ) -> Infallible {
     let mut relayer = Relayer {
         in_flight: Arc::new(Semaphore::new(council.market.max_in_flight)),
-        link: Link::new(Hash::default(), council, contract, keys, budget),
+        link: Link::new(Hash::default(), council, connection),
         member,
         busy: HashSet::new(),
         readings: JoinSet::new(),
@@ -80,12 +72,8 @@ pub(crate) async fn run(
     };
     let mut health = JoinSet::new();
     health.spawn(watch_health(Arc::clone(&relayer.link)));
-    let (link, group) = (Arc::clone(&relayer.link), Arc::clone(&relayer.member.group));
-    let _inspected = network.extend_reports(move |report| {
-        let describe = |why| Kind::IdleRelayer.problem(byzantine::subject(&group), why);
-        let problem = link.trouble().map(describe);
-        report.problems.extend(problem);
-    });
+    let subject = byzantine::subject(&relayer.member.group);
+    let _inspected = link::inspect(network, vec![Arc::clone(&relayer.link)], subject);
     let mut was_validator = None;
     loop {
         let is_validator = relayer.member.group.status().is_validator;
@@ -234,15 +222,10 @@ async fn watch_health(link: Arc<Link>) {
         if !was_readable || failed > Some(probed) || probed.elapsed() >= PROBE_INTERVAL {
             probed = Instant::now();
             let probe = link.contract.probe().await;
-            link.state().unreadable = probe.err().map(|why| why.to_string());
+            link.note_poll(probe.err().map(|why| why.to_string()));
         }
         meter::chain_usable(link.is_healthy());
         let unreadable = link.state().unreadable.clone();
-        match (was_readable, &unreadable) {
-            (true, Some(why)) => eprintln!("cannot read the chain: {why}; retrying"),
-            (false, None) => eprintln!("the chain can be read again"),
-            _ => {}
-        }
         if let Some(why) = unreadable {
             let command = Command::Chain(ChainCommand::Trouble(why));
             if let Err(why) = link.council.execute(command, READ_TIMEOUT).await {

@@ -78,13 +78,7 @@ impl Watch {
         let link = Arc::clone(&self.link);
         let is_active = link.council.overview(0).await?.last_relayer == Some(link.me);
         let read = self.read(is_active).await;
-        let unreadable = read.as_ref().err().map(ToString::to_string);
-        let before = std::mem::replace(&mut link.state().unreadable, unreadable.clone());
-        match (before, unreadable) {
-            (None, Some(why)) => eprintln!("cannot read the chain: {why}; retrying"),
-            (Some(_), None) => eprintln!("the chain can be read again"),
-            _ => {}
-        }
+        link.note_poll(read.as_ref().err().map(ToString::to_string));
         if read.is_ok() {
             self.check_keys().await;
         }
