@@ -22,7 +22,7 @@ use {
     hyper::{
         HeaderMap, Method, Request, Response, StatusCode,
         body::Incoming as Body,
-        header::{self, HeaderValue},
+        header::{self, HeaderName, HeaderValue},
         server::conn::http1,
         service::service_fn,
     },
@@ -65,23 +65,16 @@ const OTHER_USER: &str =
 
 type Answer = Response<Full<Bytes>>;
 
-#[derive(Clone)]
-pub(super) struct Server(Arc<Inner>);
-
-struct Inner {
-    desk: Desk,
-    guard: Guard,
-    page: Page,
+pub(super) struct Server {
+    pub(super) desk: Desk,
+    pub(super) guard: Guard,
+    pub(super) page: Page,
 }
 
 impl Server {
-    pub(super) fn new(desk: Desk, guard: Guard, page: Page) -> Self {
-        Self(Arc::new(Inner { desk, guard, page }))
-    }
-
     /// With `is_for_own_user`, refuses the connections of this machine's other users.
-    pub(super) async fn serve(self, listener: TcpListener, is_for_own_user: bool) {
-        let mut connections = Connections::new(MAX_CONNECTIONS, &self.0.guard.clients());
+    pub(super) async fn serve(self: Arc<Self>, listener: TcpListener, is_for_own_user: bool) {
+        let mut connections = Connections::new(MAX_CONNECTIONS, &self.guard.clients());
         let refusals = Arc::new(Semaphore::new(MAX_REFUSALS));
         loop {
             let stream = match listener.accept().await {
@@ -93,7 +86,7 @@ impl Server {
                 }
             };
             let answer: fn() -> Answer = if is_for_own_user && !is_own_user(&stream) {
-                || refusal(StatusCode::FORBIDDEN, Problem::UNAUTHORIZED, OTHER_USER)
+                || forbidden(OTHER_USER)
             } else if let Some(slot) = connections.reserve().await {
                 connections.spawn(slot, |slot| self.clone().connection(stream, slot));
                 continue;
@@ -106,7 +99,7 @@ impl Server {
         }
     }
 
-    async fn connection(self, stream: TcpStream, slot: Arc<Slot>) {
+    async fn connection(self: Arc<Self>, stream: TcpStream, slot: Arc<Slot>) {
         let service = service_fn(|request| {
             let (server, slot) = (self.clone(), Arc::clone(&slot));
             async move { Ok::<_, Infallible>(server.answer(request, slot).await) }
@@ -116,31 +109,29 @@ impl Server {
         let _ = connection.with_upgrades().await;
     }
 
-    async fn answer(self, request: Request<Body>, slot: Arc<Slot>) -> Answer {
-        let serves = |host: &HeaderValue| self.0.guard.serves(host.to_str().unwrap_or_default());
+    async fn answer(self: Arc<Self>, request: Request<Body>, slot: Arc<Slot>) -> Answer {
+        let serves = |host: &HeaderValue| self.guard.serves(host.to_str().unwrap_or_default());
         if !request.headers().get_all(header::HOST).iter().all(serves) {
-            let why = "unknown Host: start the gateway with --allow-host or --api-keys";
-            return refusal(StatusCode::FORBIDDEN, Problem::UNAUTHORIZED, why);
+            return forbidden("unknown Host: start the gateway with --allow-host or --api-keys");
         }
         let origin = request.headers().get(header::ORIGIN).cloned();
         if let Some(origin) = &origin
-            && !origin.to_str().is_ok_and(|text| self.0.guard.trusts(text))
+            && !origin.to_str().is_ok_and(|text| self.guard.trusts(text))
         {
-            let why = "web pages of this origin may not use this gateway";
-            return refusal(StatusCode::FORBIDDEN, Problem::UNAUTHORIZED, why);
+            return forbidden("web pages of this origin may not use this gateway");
         }
         let mut answer = self.route(request, slot).await;
         meter::answered(answer.status().as_u16());
-        let headers = answer.headers_mut();
-        headers.insert(header::X_CONTENT_TYPE_OPTIONS, value("nosniff"));
+        answer = with_header(answer, header::X_CONTENT_TYPE_OPTIONS, "nosniff");
         if let Some(origin) = origin {
+            let headers = answer.headers_mut();
             headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
-            headers.insert(header::VARY, value("origin"));
+            headers.insert(header::VARY, HeaderValue::from_static("origin"));
         }
         answer
     }
 
-    async fn route(&self, request: Request<Body>, slot: Arc<Slot>) -> Answer {
+    async fn route(self: Arc<Self>, request: Request<Body>, slot: Arc<Slot>) -> Answer {
         let path = request.uri().path().to_owned();
         let settlement = path.strip_prefix("/settlements/");
         let expected = match path.as_str() {
@@ -149,7 +140,7 @@ impl Server {
             _ if settlement.is_some() || page::file(&path).is_some() => Method::GET,
             _ => {
                 let why = "not found: the relay API is at /rpc and /ws";
-                return refusal(StatusCode::NOT_FOUND, Problem::INVALID_REQUEST, why);
+                return invalid(StatusCode::NOT_FOUND, why);
             }
         };
         if request.method() == Method::OPTIONS {
@@ -159,19 +150,15 @@ impl Server {
         let is_head = request.method() == Method::HEAD && expected == Method::GET && path != "/ws";
         if *request.method() != expected && !is_head {
             let why = format!("{path} requires {expected}");
-            let code = Problem::INVALID_REQUEST;
-            let mut answer = refusal(StatusCode::METHOD_NOT_ALLOWED, code, &why);
-            answer
-                .headers_mut()
-                .insert(header::ALLOW, value(expected.as_str()));
-            return answer;
+            let answer = invalid(StatusCode::METHOD_NOT_ALLOWED, &why);
+            return with_header(answer, header::ALLOW, expected.as_str());
         }
         // The status page's static files need no API key.
         if let Some(file) = page::file(&path) {
             return file;
         }
         let key = key(request.headers());
-        let client = match self.0.guard.admit(key, Instant::now()) {
+        let client = match self.guard.admit(key, Instant::now()) {
             Ok(client) => client,
             Err(denied) => return deny(denied),
         };
@@ -181,7 +168,7 @@ impl Server {
         match path.as_str() {
             "/rpc" => self.rpc(client, request).await,
             "/ws" => self.upgrade(client, request, slot),
-            "/state" => match self.0.page.state().await {
+            "/state" => match self.page.state().await {
                 Ok(state) => json(StatusCode::OK, state),
                 Err(why) => unavailable(&why.to_string()),
             },
@@ -192,15 +179,14 @@ impl Server {
     async fn rpc(&self, client: Client, request: Request<Body>) -> Answer {
         if !is_json(request.headers()) {
             let why = "the content type has to be application/json";
-            let code = Problem::INVALID_REQUEST;
-            return refusal(StatusCode::UNSUPPORTED_MEDIA_TYPE, code, why);
+            return invalid(StatusCode::UNSUPPORTED_MEDIA_TYPE, why);
         }
         let basis = match parameter(&request, "amounts") {
             None | Some("user") => Basis::User,
             Some("solver") => Basis::Solver,
             Some(_) => {
                 let why = "`amounts` must be `user` or `solver`";
-                return refusal(StatusCode::BAD_REQUEST, Problem::INVALID_REQUEST, why);
+                return invalid(StatusCode::BAD_REQUEST, why);
             }
         };
         let body = match tokio::time::timeout(BODY_TIMEOUT, read(request.into_body())).await {
@@ -225,7 +211,7 @@ impl Server {
                 for (index, request) in requests.into_iter().enumerate() {
                     // `route` has already counted the batch's first request against the rate limit.
                     let paid =
-                        index == 0 || self.0.guard.admit_again(&client, Instant::now()).is_ok();
+                        index == 0 || self.guard.admit_again(&client, Instant::now()).is_ok();
                     admitted.push(if paid { request } else { request.too_many() });
                 }
                 let calls = admitted
@@ -255,7 +241,7 @@ impl Server {
     /// Executes one JSON-RPC request and returns its response, or `None` for a notification.
     async fn call(&self, client: Client, request: rpc::Request, basis: Basis) -> Option<Value> {
         let result = match request.method.and_then(Call::try_from) {
-            Ok(call) => self.0.desk.serve(client, call, basis).await,
+            Ok(call) => self.desk.serve(client, call, basis).await,
             Err(problem) => Err(problem),
         };
         if let Err(problem) = &result {
@@ -264,30 +250,32 @@ impl Server {
         request.id.map(|id| rpc::answer(&id, result))
     }
 
-    fn upgrade(&self, client: Client, mut request: Request<Body>, slot: Arc<Slot>) -> Answer {
+    fn upgrade(
+        self: Arc<Self>,
+        client: Client,
+        mut request: Request<Body>,
+        slot: Arc<Slot>,
+    ) -> Answer {
         let shapes = match parameter(&request, "events") {
             None => Shapes::Both,
             Some("subscribe") => Shapes::Subscribe,
             Some("event") => Shapes::Event,
             Some(_) => {
                 let why = "`events` must be `subscribe` or `event`";
-                return refusal(StatusCode::BAD_REQUEST, Problem::INVALID_REQUEST, why);
+                return invalid(StatusCode::BAD_REQUEST, why);
             }
         };
         let Some(accept) = socket::accept(request.headers()) else {
             let why = "expected a WebSocket version 13 upgrade";
-            let code = Problem::INVALID_REQUEST;
-            let mut answer = refusal(StatusCode::UPGRADE_REQUIRED, code, why);
-            let headers = answer.headers_mut();
-            headers.insert(header::UPGRADE, value("websocket"));
-            headers.insert(header::SEC_WEBSOCKET_VERSION, value("13"));
-            return answer;
+            let answer = invalid(StatusCode::UPGRADE_REQUIRED, why);
+            let answer = with_header(answer, header::UPGRADE, "websocket");
+            return with_header(answer, header::SEC_WEBSOCKET_VERSION, "13");
         };
-        let (server, upgrade) = (self.clone(), hyper::upgrade::on(&mut request));
+        let upgrade = hyper::upgrade::on(&mut request);
         tokio::spawn(async move {
             // The upgrade fails if the client has already disconnected.
             if let Ok(stream) = upgrade.await {
-                let Inner { desk, guard, .. } = &*server.0;
+                let Self { desk, guard, .. } = &*self;
                 socket::serve(TokioIo::new(stream), desk, guard, client, shapes).await;
             }
             drop(slot);
@@ -304,7 +292,7 @@ impl Server {
     async fn settlement(&self, path: &str) -> Answer {
         let wrapped = path.strip_suffix("/arguments");
         let settlement = match wrapped.unwrap_or(path).parse() {
-            Ok(id) => self.0.desk.settlement(id).await,
+            Ok(id) => self.desk.settlement(id).await,
             Err(_) => Ok(None),
         };
         match settlement {
@@ -353,11 +341,7 @@ async fn read(mut body: Body) -> Result<Option<Vec<u8>>, hyper::Error> {
 /// Responds with 503 to a client that exceeds the connection limit.
 async fn refuse(stream: TcpStream, permit: OwnedSemaphorePermit, answer: fn() -> Answer) {
     let service = service_fn(move |_: Request<Body>| async move {
-        let mut answer = answer();
-        answer
-            .headers_mut()
-            .insert(header::CONNECTION, value("close"));
-        Ok::<_, Infallible>(answer)
+        Ok::<_, Infallible>(with_header(answer(), header::CONNECTION, "close"))
     });
     let connection = builder().serve_connection(TokioIo::new(stream), service);
     // The response is best effort; the connection is closed regardless.
@@ -418,11 +402,18 @@ fn deny(denied: Denied) -> Answer {
         }
         Denied::Rate => {
             let why = "too many requests: wait a second";
-            let mut answer = refusal(StatusCode::TOO_MANY_REQUESTS, Problem::LIMIT, why);
-            answer.headers_mut().insert(header::RETRY_AFTER, value("1"));
-            answer
+            let answer = refusal(StatusCode::TOO_MANY_REQUESTS, Problem::LIMIT, why);
+            with_header(answer, header::RETRY_AFTER, "1")
         }
     }
+}
+
+fn forbidden(why: &str) -> Answer {
+    refusal(StatusCode::FORBIDDEN, Problem::UNAUTHORIZED, why)
+}
+
+fn invalid(status: StatusCode, why: &str) -> Answer {
+    refusal(status, Problem::INVALID_REQUEST, why)
 }
 
 fn unavailable(why: &str) -> Answer {
@@ -444,6 +435,8 @@ fn json(status: StatusCode, body: impl Into<Bytes>) -> Answer {
         .expect("a valid answer")
 }
 
-fn value(text: &str) -> HeaderValue {
-    HeaderValue::from_str(text).expect("plain text")
+fn with_header(mut answer: Answer, name: HeaderName, text: &str) -> Answer {
+    let value = HeaderValue::from_str(text).expect("plain text");
+    answer.headers_mut().insert(name, value);
+    answer
 }

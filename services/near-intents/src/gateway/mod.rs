@@ -27,7 +27,7 @@ use {
     desk::Desk,
     guard::Guard,
     mosaik_toolkit::loopback,
-    std::{net::SocketAddr, path::PathBuf},
+    std::{net::SocketAddr, path::PathBuf, sync::Arc},
     tokio::net::TcpListener,
 };
 
@@ -99,11 +99,8 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
     let desk = Desk::new(councils.clone(), notices, &guard.clients(), settings.rate);
     councils.online().await?;
     println!("serves http://{}", listener.local_addr()?);
-    let server = http::Server::new(
-        desk,
-        guard,
-        page::Page::new(network.discovery().clone(), councils.clone()),
-    );
+    let page = page::Page::new(network.discovery().clone(), councils.clone());
+    let server = Arc::new(http::Server { desk, guard, page });
     tokio::select! {
         () = server.serve(listener, is_for_own_user) => Ok(()),
         why = councils.ended() => Err(why),
