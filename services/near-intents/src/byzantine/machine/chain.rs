@@ -5,7 +5,7 @@ use {
     crate::{byzantine::input::Fact, near::EXECUTE},
     mosaik::{PeerId, groups::ApplyContext},
     near_intents_core::{
-        Hash,
+        AccountId, Hash, SignedTransaction,
         auction::{ChainCommand, Command, Conclusion, Needs, Settlement, Submission},
     },
     serde::{Deserialize, Serialize},
@@ -100,30 +100,28 @@ impl Guarded {
         self.want(Hash(id), self.inner.auction.stale(stale), true, None);
     }
 
-    pub(super) fn record(&mut self, who: PeerId, command: ChainCommand) {
-        let ChainCommand::Record {
-            settlement: id,
-            replaces,
-            sender,
-            transaction,
-        } = &command
-        else {
-            return;
-        };
+    pub(super) fn record(
+        &mut self,
+        who: PeerId,
+        id: Hash,
+        replaces: Option<Hash>,
+        sender: AccountId,
+        transaction: SignedTransaction,
+    ) {
         let (auction, now_ms) = (&self.inner.auction, self.now_ms());
         let (Some(settlement), Some(known), Some((signed, _))) = (
-            auction.settlement(id),
-            auction.submission(id),
+            auction.settlement(&id),
+            auction.submission(&id),
             transaction.verify(),
         ) else {
             return;
         };
         // The others conclude from a recorded transaction's success that it was this settlement.
-        let is_this_settlement = signed.signer == *sender
+        let is_this_settlement = signed.signer == sender
             && signed.receiver == self.inner.market.rules.contract
             && signed.call.method == EXECUTE
             && signed.call.arguments == settlement.to_arguments().as_bytes();
-        let is_new = known.latest_hash() == *replaces
+        let is_new = known.latest_hash() == replaces
             && known.sent.len() < Submission::MAX_SENT
             && known
                 .sent
@@ -134,8 +132,13 @@ impl Guarded {
             && is_new
             && times.iter().any(|at| self.has_turn(&who, settlement, *at))
         {
-            self.books.recorders.entry(*id).or_default().push(who);
-            self.apply_chain(command);
+            self.books.recorders.entry(id).or_default().push(who);
+            self.apply_chain(ChainCommand::Record {
+                settlement: id,
+                replaces,
+                sender,
+                transaction,
+            });
         }
     }
 

@@ -24,7 +24,7 @@ use {
     mosaik_bft::Reports,
     near_intents_core::{
         Hash, Refusal,
-        auction::{ChainCommand, Command, Event, Needs, Terms},
+        auction::{Command, Event, Needs, Terms},
         gas::TGAS,
     },
     postcard::ser_flavors::Size,
@@ -215,17 +215,7 @@ impl StateMachine for Guarded {
                 replaces,
                 sender,
                 transaction,
-            } => {
-                self.record(
-                    who,
-                    ChainCommand::Record {
-                        settlement,
-                        replaces,
-                        sender,
-                        transaction,
-                    },
-                );
-            }
+            } => self.record(who, settlement, replaces, sender, transaction),
             Input::Trouble(why) => self.note_trouble(who, why),
             Input::Report(fact) => self.report(who, fact, ctx),
         }
