@@ -78,8 +78,7 @@ const NO_KEY: &str = "there is no `auctioneer_key`, so any node on the network c
 
 pub(crate) fn read(path: &Path) -> Result<Market, Failure> {
     let text = file::read("the configuration", path)?;
-    let mut market =
-        parse(&text).map_err(|why| format!("the configuration in {}: {why}", path.display()))?;
+    let mut market = parse(&text).map_err(|why| file::problem("the configuration", path, why))?;
     market.tickets.directory = path.with_file_name("");
     market.charter = market.charter.map(|it| path.with_file_name("").join(it));
     Ok(market)

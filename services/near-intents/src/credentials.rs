@@ -3,10 +3,13 @@
 use {
     crate::{Error, Failure, file},
     mosaik::primitives::text::json_error,
+    mosaik_toolkit::files,
     near_intents_core::{AccountId, PublicKey, Wallet},
     serde_json::{Value, json},
-    std::{fs::OpenOptions, io::Write, path::Path},
+    std::path::Path,
 };
+
+const WHAT: &str = "the credentials";
 
 /// An account and a key that may sign for it.
 #[derive(Clone, Debug)]
@@ -26,8 +29,8 @@ impl Credentials {
     ///
     /// Errors never quote the file, because the secret could be in any field.
     pub(crate) fn load(path: &Path, account: Option<&AccountId>) -> Result<Self, Failure> {
-        let text = file::read_secret("the credentials", path)?;
-        Self::parse(&text, path, account).map_err(|why| describe(path, &why))
+        let text = file::read_secret(WHAT, path)?;
+        Self::parse(&text, path, account).map_err(|why| file::problem(WHAT, path, why))
     }
 
     /// Creates a credential file that only its owner can read. Fails if the file exists, because
@@ -38,12 +41,8 @@ impl Credentials {
             "public_key": self.wallet.public_key(),
             "private_key": self.wallet.secret_text(),
         });
-        let mut options = OpenOptions::new();
-        #[cfg(unix)]
-        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-        let file = options.write(true).create_new(true).open(path);
-        file.and_then(|mut file| file.write_all(format!("{fields:#}\n").as_bytes()))
-            .map_err(|why| describe(path, &why.to_string()))
+        files::create(path, &format!("{fields:#}\n"), true)
+            .map_err(|why| file::problem(WHAT, path, why))
     }
 
     pub(crate) fn access_key(&self) -> (AccountId, PublicKey) {
@@ -87,10 +86,6 @@ fn account_in(path: &Path) -> Option<AccountId> {
     } else {
         name.parse().ok()
     }
-}
-
-fn describe(path: &Path, why: &str) -> Failure {
-    format!("the credentials in {}: {why}", path.display()).into()
 }
 
 #[cfg(test)]

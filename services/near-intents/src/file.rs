@@ -4,19 +4,24 @@ use {
     crate::Failure,
     mosaik::network::environment::check_private,
     mosaik_toolkit::files::read_text,
-    std::{fs::File, path::Path},
+    std::{fmt::Display, fs::File, path::Path},
 };
 
 const MAX_FILE_MIB: u64 = 16;
 
 pub(crate) fn read(what: &str, path: &Path) -> Result<String, Failure> {
     let text = File::open(path).and_then(|file| read_text(file, MAX_FILE_MIB));
-    Ok(text.map_err(|why| format!("{what} in {}: {why}", path.display()))?)
+    text.map_err(|why| problem(what, path, why))
 }
 
 /// Like [`read`], but refuses a file that every user of the machine can reach.
 pub(crate) fn read_secret(what: &str, path: &Path) -> Result<String, Failure> {
     let text = read(what, path)?;
-    check_private(path).map_err(|why| format!("{what} in {}: {why}", path.display()))?;
+    check_private(path).map_err(|why| problem(what, path, why))?;
     Ok(text)
+}
+
+/// Says what is wrong with a file, which holds `what`.
+pub(crate) fn problem(what: &str, path: &Path, why: impl Display) -> Failure {
+    format!("{what} in {}: {why}", path.display()).into()
 }

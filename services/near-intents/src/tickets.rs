@@ -59,9 +59,8 @@ impl Rule {
     pub(crate) fn load(&self, network: &Network, directory: &Path) -> Result<Jwt, Failure> {
         let path = directory.join(&self.keys);
         let keys = KeySet::new("market", &file::read("the ticket keys", &path)?);
-        let mut validator = Jwt::with_jwks(
-            keys.map_err(|why| format!("the ticket keys in {}: {why}", path.display()))?,
-        );
+        let keys = keys.map_err(|why| file::problem("the ticket keys", &path, why))?;
+        let mut validator = Jwt::with_jwks(keys);
         validator = self.issuer.iter().fold(validator, Jwt::allow_issuer);
         validator = self.audience.iter().fold(validator, Jwt::allow_audience);
         if let Some(name) = &self.revocations {

@@ -31,7 +31,7 @@ const BURST_SECONDS: f64 = 2.0;
 
 /// Reads API keys from a file, one per line, skipping blank lines and `#` comments.
 pub(super) fn read_keys(path: &Path) -> Result<Vec<String>, Failure> {
-    let describe = |why: &str| format!("the API keys in {}: {why}", path.display());
+    let describe = |why: &str| file::problem("the API keys", path, why);
     let text = file::read_secret("the API keys", path)?;
     let keys = text.lines().map(str::trim);
     let keys: Vec<_> = keys
@@ -39,11 +39,11 @@ pub(super) fn read_keys(path: &Path) -> Result<Vec<String>, Failure> {
         .map(str::to_owned)
         .collect();
     if keys.is_empty() {
-        return Err(describe("the file contains no keys").into());
+        return Err(describe("the file contains no keys"));
     }
     if keys.iter().any(|key| key.len() < MIN_KEY_BYTES) {
         let why = format!("a key is shorter than {MIN_KEY_BYTES} characters");
-        return Err(describe(&why).into());
+        return Err(describe(&why));
     }
     Ok(keys)
 }
