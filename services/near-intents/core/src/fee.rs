@@ -78,12 +78,8 @@ impl Fee {
     /// are requested.
     pub fn imbalance(self, payload: &Payload) -> Option<Deltas> {
         let mut open = Deltas::default();
-        for intent in &payload.intents {
-            if let Intent::TokenDiff { diff } = intent {
-                for (token, delta) in diff.iter() {
-                    open.add(token, self.arriving(token, delta)?)?;
-                }
-            }
+        for (token, delta) in payload.intents.iter().flat_map(Intent::deltas) {
+            open.add(token, self.arriving(token, delta)?)?;
         }
         Some(open)
     }

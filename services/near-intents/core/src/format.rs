@@ -32,23 +32,13 @@ pub(crate) fn check(text: &str) -> Result<(), Refusal> {
 
 /// Returns the extra fields of each intent, in order, regardless of the deadline's format.
 pub(crate) fn extras(text: &str) -> Result<impl Iterator<Item = Extras>, Refusal> {
-    #[derive(Deserialize)]
-    struct Message {
-        #[serde(default)]
-        intents: Vec<Object<Extras>>,
-    }
-    let intents = parse::<Message>(text)?.intents;
+    let intents = parse::<Intents<Extras>>(text)?.intents;
     Ok(intents.into_iter().map(|intent| intent.fields))
 }
 
 /// Fails as [`extras`] did before the [upgrade](crate::Auction::is_upgraded), when `min_gas` had to
 /// be a string and `deposit_for_account_id` had no other name.
 pub(crate) fn check_former_extras(text: &str) -> Result<(), Refusal> {
-    #[derive(Deserialize)]
-    struct Message {
-        #[serde(default)]
-        intents: Vec<Object<Former>>,
-    }
     #[derive(Deserialize)]
     #[serde(tag = "intent", rename_all = "snake_case")]
     enum Former {
@@ -63,7 +53,7 @@ pub(crate) fn check_former_extras(text: &str) -> Result<(), Refusal> {
         #[serde(other)]
         None,
     }
-    parse::<Message>(text).map(drop)
+    parse::<Intents<Former>>(text).map(drop)
 }
 
 /// Returns whether a payload spells a value in a way that the rules before the upgrade reject.
@@ -85,6 +75,12 @@ pub(crate) fn has_newer_spelling(text: &str) -> bool {
     message["deadline"].as_str().is_some_and(is_newer_deadline)
         || (message["nonce"].as_str()).is_some_and(|text| text.len() == Nonce::UNPADDED_LEN)
         || (message["intents"].as_array()).is_some_and(|all| all.iter().any(is_newer_intent))
+}
+
+#[derive(Deserialize)]
+struct Intents<T> {
+    #[serde(default = "Vec::new")]
+    intents: Vec<Object<T>>,
 }
 
 fn parse<T: de::DeserializeOwned>(text: &str) -> Result<T, Refusal> {

@@ -89,13 +89,9 @@ impl Shards {
         let (mut shards, mut total) = (BTreeSet::new(), Deltas::default());
         for intents in messages {
             let mut own = Deltas::default();
-            for intent in intents {
-                if let Intent::TokenDiff { diff } = intent {
-                    for (token, delta) in diff.iter() {
-                        own.add(token, delta).ok_or(Refusal::Balance)?;
-                        total.add(token, delta).ok_or(Refusal::Balance)?;
-                    }
-                }
+            for (token, delta) in intents.iter().flat_map(Intent::deltas) {
+                own.add(token, delta).ok_or(Refusal::Balance)?;
+                total.add(token, delta).ok_or(Refusal::Balance)?;
             }
             shards.extend(self.of_trade(&own)?);
         }

@@ -141,16 +141,13 @@ impl Signed {
     pub fn hash(&self) -> Hash {
         let prefixed = |prefix: &str, text: &str| {
             let hash = Keccak256::new().chain_update(prefix);
-            hash.chain_update(text.len().to_string()).chain_update(text)
+            let hash = hash.chain_update(text.len().to_string());
+            hash.chain_update(text).finalize().into()
         };
         Hash(match self {
             Self::Nep413 { payload, .. } => payload.hash().0,
-            Self::Erc191 { payload, .. } => prefixed("\x19Ethereum Signed Message:\n", payload)
-                .finalize()
-                .into(),
-            Self::Tip191 { payload, .. } => prefixed("\x19TRON Signed Message:\n", payload)
-                .finalize()
-                .into(),
+            Self::Erc191 { payload, .. } => prefixed("\x19Ethereum Signed Message:\n", payload),
+            Self::Tip191 { payload, .. } => prefixed("\x19TRON Signed Message:\n", payload),
             Self::RawEd25519 { payload, .. } => Sha256::digest(payload).into(),
             Self::WebAuthn(assertion) => Sha256::digest(&assertion.payload).into(),
             Self::TonConnect(message) => message.hash().0,

@@ -61,7 +61,18 @@ macro_rules! serde_as_text_or_bytes {
     )+};
 }
 
-pub(crate) use {serde_as_text, serde_as_text_or_bytes};
+/// Implements `Debug` through `Display`.
+macro_rules! debug_as_text {
+    ($($name:ident),+) => {$(
+        impl core::fmt::Debug for $name {
+            fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+                core::fmt::Display::fmt(self, f)
+            }
+        }
+    )+};
+}
+
+pub(crate) use {debug_as_text, serde_as_text, serde_as_text_or_bytes};
 
 /// Decodes base58 text into exactly `N` bytes.
 ///

@@ -2,7 +2,8 @@
 
 use {
     crate::{
-        types::{AccountId, Hash, PublicKey},
+        signed::ed25519,
+        types::{AccountId, Hash, PublicKey, Signature},
         wallet::Wallet,
     },
     serde::{Deserialize, Serialize},
@@ -95,7 +96,7 @@ impl SignedTransaction {
         let mut fields = Fields(&self.0);
         let signer = fields.text()?.parse().ok()?;
         fields.expect([ED25519])?;
-        let key = fields.array()?;
+        let key = PublicKey::Ed25519(fields.array()?);
         let nonce = u64::from_le_bytes(fields.array()?);
         let receiver = fields.text()?.parse().ok()?;
         let block = Hash(fields.array()?);
@@ -108,9 +109,8 @@ impl SignedTransaction {
             deposit: u128::from_le_bytes(fields.array()?),
         };
         fields.expect([ED25519])?;
-        let signature = ed25519_dalek::Signature::from_slice(fields.0).ok()?;
-        let verifying = ed25519_dalek::VerifyingKey::from_bytes(&key).ok()?;
-        verifying.verify_strict(&self.hash().0, &signature).ok()?;
+        let signature = Signature::Ed25519(fields.0.try_into().ok()?);
+        ed25519(&key, &signature, &self.hash().0)?;
         let transaction = Transaction {
             signer,
             nonce,
@@ -118,7 +118,7 @@ impl SignedTransaction {
             block,
             call,
         };
-        Some((transaction, PublicKey::Ed25519(key)))
+        Some((transaction, key))
     }
 }
 

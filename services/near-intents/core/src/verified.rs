@@ -234,6 +234,20 @@ enum Stored<'s> {
     },
 }
 
+impl Stored<'_> {
+    fn key(&self) -> PublicKey {
+        match self {
+            Self::Nep413 { public_key, .. }
+            | Self::Erc191(_, public_key, _)
+            | Self::Tip191(_, public_key, _)
+            | Self::RawEd25519(_, public_key, _)
+            | Self::Sep53(_, public_key, _)
+            | Self::TonConnect { public_key, .. } => *public_key,
+            Self::WebAuthn(assertion) => assertion.public_key,
+        }
+    }
+}
+
 impl Serialize for Verified {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         let key = self.0.key;
@@ -276,7 +290,9 @@ impl Serialize for Verified {
 
 impl<'de> Deserialize<'de> for Verified {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let (signed, key) = match Stored::deserialize(from)? {
+        let stored = Stored::deserialize(from)?;
+        let key = stored.key();
+        let signed = match stored {
             Stored::Nep413 {
                 message,
                 nonce,
@@ -291,55 +307,31 @@ impl<'de> Deserialize<'de> for Verified {
                     recipient: recipient.into_owned(),
                     callback_url: callback_url.map(Cow::into_owned),
                 };
-                (
-                    Signed::Nep413 {
-                        payload,
-                        public_key,
-                        signature,
-                    },
+                Signed::Nep413 {
+                    payload,
                     public_key,
-                )
-            }
-            Stored::Erc191(payload, key, signature) => (
-                Signed::Erc191 {
-                    payload: payload.into_owned(),
                     signature,
-                },
-                key,
-            ),
-            Stored::Tip191(payload, key, signature) => (
-                Signed::Tip191 {
-                    payload: payload.into_owned(),
-                    signature,
-                },
-                key,
-            ),
-            Stored::RawEd25519(payload, public_key, signature) => {
-                let payload = payload.into_owned();
-                (
-                    Signed::RawEd25519 {
-                        payload,
-                        public_key,
-                        signature,
-                    },
-                    public_key,
-                )
+                }
             }
-            Stored::Sep53(payload, public_key, signature) => {
-                let payload = payload.into_owned();
-                (
-                    Signed::Sep53 {
-                        payload,
-                        public_key,
-                        signature,
-                    },
-                    public_key,
-                )
-            }
-            Stored::WebAuthn(assertion) => {
-                let key = assertion.public_key;
-                (Signed::WebAuthn(assertion.into_owned()), key)
-            }
+            Stored::Erc191(payload, _, signature) => Signed::Erc191 {
+                payload: payload.into_owned(),
+                signature,
+            },
+            Stored::Tip191(payload, _, signature) => Signed::Tip191 {
+                payload: payload.into_owned(),
+                signature,
+            },
+            Stored::RawEd25519(payload, public_key, signature) => Signed::RawEd25519 {
+                payload: payload.into_owned(),
+                public_key,
+                signature,
+            },
+            Stored::Sep53(payload, public_key, signature) => Signed::Sep53 {
+                payload: payload.into_owned(),
+                public_key,
+                signature,
+            },
+            Stored::WebAuthn(assertion) => Signed::WebAuthn(assertion.into_owned()),
             Stored::TonConnect {
                 address,
                 domain,
@@ -347,17 +339,14 @@ impl<'de> Deserialize<'de> for Verified {
                 payload,
                 public_key,
                 signature,
-            } => {
-                let message = TonConnect {
-                    address,
-                    domain: domain.into_owned(),
-                    timestamp,
-                    payload: payload.into_owned(),
-                    public_key,
-                    signature,
-                };
-                (Signed::TonConnect(message), public_key)
-            }
+            } => Signed::TonConnect(TonConnect {
+                address,
+                domain: domain.into_owned(),
+                timestamp,
+                payload: payload.into_owned(),
+                public_key,
+                signature,
+            }),
         };
         let hash = signed.hash();
         Self::read(signed, hash, key).map_err(de::Error::custom)

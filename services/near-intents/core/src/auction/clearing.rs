@@ -261,10 +261,7 @@ impl Auction {
             seconds.filter(|other| self.is_ready(other) && accept_each_other(pending, other));
         seconds
             .filter_map(|second| {
-                let mut open = pending.imbalance.clone();
-                for (token, delta) in second.imbalance.iter() {
-                    open.add(token, delta)?;
-                }
+                let open = Deltas::sum(pending.imbalance.iter().chain(second.imbalance.iter()))?;
                 let missing = open.complement()?;
                 let thirds = self.index.with_imbalance(&missing).map(of);
                 let mut thirds = thirds.take(MAX_RINGS).filter(|other| {
@@ -393,17 +390,7 @@ impl Auction {
             ranked.iter().map(|quote| quote.signed.hash()).collect()
         };
         best.truncate(max);
-        let quotes = match self.state.requests.get_mut(&subject) {
-            Some(asked) => &mut asked.quotes,
-            None => {
-                &mut self
-                    .state
-                    .pending
-                    .get_mut(&subject)
-                    .expect("found above")
-                    .quotes
-            }
-        };
+        let quotes = self.state.quotes_for(&subject).expect("found above");
         let mut before = core::mem::replace(quotes, best.clone());
         best.sort_unstable();
         before.retain(|hash| best.binary_search(hash).is_err());

@@ -134,13 +134,9 @@ impl Index {
 
     /// Removes the earliest quote window if it has ended. Returns its request or intent hash.
     pub(super) fn pop_window(&mut self, now_ms: u64) -> Option<Hash> {
-        let first = self
-            .windows
-            .first()
-            .filter(|(closes_ms, ..)| *closes_ms <= now_ms)?;
-        let subject = first.2;
-        self.windows.pop_first();
-        Some(subject)
+        self.next_window()
+            .filter(|closes_ms| *closes_ms <= now_ms)?;
+        self.windows.pop_first().map(|(.., subject)| subject)
     }
 
     /// Yields the closing time and request or intent hash of each quote window, earliest first.

@@ -38,10 +38,8 @@ impl Auction {
 
     pub(super) fn quote(&mut self, subject: Hash, signed: Verified, others: &[Hash]) {
         let hash = signed.hash();
-        if self
-            .quotes_for(&subject)
-            .is_some_and(|quotes| quotes.contains(&hash))
-        {
+        let known = self.state.quotes_for(&subject);
+        if known.is_some_and(|quotes| quotes.contains(&hash)) {
             return;
         }
         match self.check_route(&subject, &signed, others) {
@@ -64,35 +62,19 @@ impl Auction {
                     }
                 });
                 quote.uses += 1;
-                if let Some(asked) = self.state.requests.get_mut(&subject) {
-                    asked.quotes.push(hash);
-                } else if let Some(pending) = self.state.pending.get_mut(&subject) {
-                    pending.quotes.push(hash);
-                }
+                let quotes = self.state.quotes_for(&subject).expect("checked above");
+                quotes.push(hash);
+                let is_over = quotes.len() > self.config.limits.quotes_per_subject;
                 self.events.push(Event::Quoted {
                     subject,
                     quote: hash,
                 });
-                let max = self.config.limits.quotes_per_subject;
-                if self
-                    .quotes_for(&subject)
-                    .is_some_and(|quotes| quotes.len() > max)
-                {
+                if is_over {
                     self.keep_best_quotes(subject);
                 }
             }
             Err(why) => self.refuse(hash, why),
         }
-    }
-
-    fn quotes_for(&self, subject: &Hash) -> Option<&Vec<Hash>> {
-        let asked = self.state.requests.get(subject).map(|asked| &asked.quotes);
-        asked.or_else(|| {
-            self.state
-                .pending
-                .get(subject)
-                .map(|pending| &pending.quotes)
-        })
     }
 
     pub(super) fn drop_quotes(&mut self, quotes: Vec<Hash>) {

@@ -149,6 +149,14 @@ impl State {
         }
     }
 
+    /// Returns the quotes of a request or of a pending intent.
+    pub(super) fn quotes_for(&mut self, subject: &Hash) -> Option<&mut Vec<Hash>> {
+        match self.requests.get_mut(subject) {
+            Some(asked) => Some(&mut asked.quotes),
+            None => Some(&mut self.pending.get_mut(subject)?.quotes),
+        }
+    }
+
     pub(super) fn adds_up(&self) -> bool {
         let held = self
             .settlements

@@ -16,10 +16,7 @@ const MAX_VALID_MS: u64 = 30 * 24 * 3_600_000;
 
 /// Returns what is left over when the imbalances meet, or `None` if a token is short.
 pub(super) fn of<'d>(imbalances: impl IntoIterator<Item = &'d Deltas>) -> Option<Amounts> {
-    let mut sum = Deltas::default();
-    for (token, delta) in imbalances.into_iter().flat_map(Deltas::iter) {
-        sum.add(token, delta)?;
-    }
+    let sum = Deltas::sum(imbalances.into_iter().flat_map(Deltas::iter))?;
     let mut surplus = Amounts::default();
     for (token, delta) in sum.complement()?.iter() {
         surplus.add(token, u128::try_from(delta).ok()?)?;

@@ -32,9 +32,9 @@ pub struct Effects {
     pub(super) debits: BTreeMap<Holding, u128>,
     pub(super) credits: BTreeMap<Holding, u128>,
     pub(super) withdrawn: Amounts,
-    pub(super) nonces: BTreeSet<(AccountId, Nonce)>,
+    pub(crate) nonces: BTreeSet<(AccountId, Nonce)>,
     /// The keys that the batch adds (`true`) or removes (`false`).
-    pub(super) keys: BTreeMap<(AccountId, PublicKey), bool>,
+    pub(crate) keys: BTreeMap<(AccountId, PublicKey), bool>,
 }
 
 impl Effects {
@@ -165,8 +165,7 @@ impl<'l> Batch<'l> {
             return Err(Refusal::InvalidNonce);
         }
         if let Ok(Some(nonce)) = contents {
-            let salts = &self.ledger.former_salts;
-            if nonce.salt != self.ledger.salt && !salts.contains(&nonce.salt) {
+            if !self.ledger.is_valid_salt(nonce.salt) {
                 return Err(Refusal::InvalidSalt);
             }
             if until > nonce.deadline {

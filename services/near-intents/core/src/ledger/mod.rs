@@ -244,11 +244,7 @@ impl Ledger {
                 .expect("the simulation found this balance");
         }
         for (account, nonce) in &outcome.effects.nonces {
-            self.accounts
-                .entry(account.clone())
-                .or_default()
-                .nonces
-                .insert(*nonce);
+            self.use_nonce(account, *nonce);
         }
         Ok(outcome)
     }
@@ -334,11 +330,7 @@ impl Ledger {
         let of_held = held
             .flat_map(|held| &held.debits)
             .map(|((_, token), amount)| (token, *amount));
-        let mut sum = Amounts::default();
-        of_accounts
-            .chain(of_held)
-            .all(|(token, amount)| sum.add(token, amount).is_some())
-            && sum == self.supply
+        Amounts::sum(of_accounts.chain(of_held)).is_some_and(|sum| sum == self.supply)
     }
 
     fn credit(&mut self, account: &AccountId, token: &TokenId, amount: u128) {
@@ -354,13 +346,5 @@ impl Effects {
     pub(crate) fn changes(&self) -> impl Iterator<Item = (&(AccountId, TokenId), u128, u128)> {
         let debits = self.debits.iter().map(|(of, debit)| (of, 0, *debit));
         debits.chain(self.credits.iter().map(|(of, credit)| (of, *credit, 0)))
-    }
-
-    pub(crate) fn nonces(&self) -> &BTreeSet<(AccountId, Nonce)> {
-        &self.nonces
-    }
-
-    pub(crate) fn keys(&self) -> &BTreeMap<(AccountId, PublicKey), bool> {
-        &self.keys
     }
 }

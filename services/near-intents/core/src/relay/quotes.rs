@@ -40,17 +40,11 @@ pub enum Basis {
 pub(super) struct Params {
     defuse_asset_identifier_in: TokenId,
     defuse_asset_identifier_out: TokenId,
-    #[serde(default)]
     exact_amount_in: Option<Amount>,
-    #[serde(default)]
     exact_amount_out: Option<Amount>,
-    #[serde(default)]
     min_deadline_ms: Option<u64>,
-    #[serde(default)]
     wait_ms: Option<u64>,
-    #[serde(default)]
     min_wait_ms: Option<u64>,
-    #[serde(default)]
     max_wait_ms: Option<u64>,
 }
 

@@ -149,13 +149,12 @@ impl Method {
     /// Deserializes parameters that consist of one object, either bare or in a one-element array.
     pub(super) fn object<T: DeserializeOwned>(self) -> Result<T, Problem> {
         let object = match self.params {
-            Value::Array(mut params) if params.len() == 1 => params.remove(0),
+            Value::Array(mut params) if matches!(params[..], [Value::Object(_)]) => {
+                params.remove(0)
+            }
             object @ Value::Object(_) => object,
             _ => return Err(Problem::params("expected one object")),
         };
-        if !object.is_object() {
-            return Err(Problem::params("expected one object"));
-        }
         serde_json::from_value(object).map_err(|why| Problem::params(shortened(&why.to_string())))
     }
 

@@ -2,6 +2,7 @@
 
 use {
     super::Malformed,
+    crate::text::debug_as_text,
     chrono::{DateTime, Datelike, SecondsFormat},
     core::{fmt, str::FromStr},
     serde::{
@@ -107,11 +108,7 @@ impl fmt::Display for Deadline {
     }
 }
 
-impl fmt::Debug for Deadline {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
-}
+debug_as_text!(Deadline);
 
 impl Serialize for Deadline {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {

@@ -2,7 +2,7 @@
 
 use {
     super::Malformed,
-    crate::text::{self, serde_as_text_or_bytes},
+    crate::text::{self, debug_as_text, serde_as_text_or_bytes},
     core::{fmt, str::FromStr},
 };
 
@@ -24,10 +24,5 @@ impl fmt::Display for Hash {
     }
 }
 
-impl fmt::Debug for Hash {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
-}
-
+debug_as_text!(Hash);
 serde_as_text_or_bytes!(Hash);

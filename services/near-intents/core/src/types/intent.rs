@@ -26,33 +26,19 @@ pub struct Payload {
 impl Payload {
     /// Returns the net balance changes of all trades, or `None` on overflow.
     pub fn trades(&self) -> Option<Deltas> {
-        let mut sum = Deltas::default();
-        for intent in &self.intents {
-            if let Intent::TokenDiff { diff } = intent {
-                for (token, delta) in diff.iter() {
-                    sum.add(token, delta)?;
-                }
-            }
-        }
-        Some(sum)
+        Deltas::sum(self.intents.iter().flat_map(Intent::deltas))
     }
 
     /// Returns the total that this payload transfers to `account`, or `None` on overflow.
     pub fn gifts_to(&self, account: &AccountId) -> Option<Amounts> {
-        let mut sum = Amounts::default();
-        for intent in &self.intents {
-            if let Intent::Transfer {
+        let gifts = self.intents.iter().filter_map(|intent| match intent {
+            Intent::Transfer {
                 receiver_id,
                 tokens,
-            } = intent
-                && receiver_id == account
-            {
-                for (token, amount) in tokens.iter() {
-                    sum.add(token, amount)?;
-                }
-            }
-        }
-        Some(sum)
+            } if receiver_id == account => Some(tokens),
+            _ => None,
+        });
+        Amounts::sum(gifts.flat_map(Amounts::iter))
     }
 }
 
@@ -172,6 +158,15 @@ pub enum Intent {
 }
 
 impl Intent {
+    /// Yields the balance changes of a `token_diff`, and nothing for other intents.
+    pub(crate) fn deltas(&self) -> impl Iterator<Item = (&TokenId, i128)> {
+        let diff = match self {
+            Self::TokenDiff { diff } => Some(diff),
+            _ => None,
+        };
+        diff.into_iter().flat_map(Deltas::iter)
+    }
+
     /// Returns the tokens whose balance in the signer's account the intent's fields affect. Ids
     /// that are too long are left out, because no account can hold such a token.
     pub(crate) fn tokens(&self, signer: &AccountId) -> Vec<TokenId> {

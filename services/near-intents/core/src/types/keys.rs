@@ -4,7 +4,7 @@
 
 use {
     super::{AccountId, Malformed},
-    crate::text::{self, FromText},
+    crate::text::{self, FromText, debug_as_text},
     core::{fmt, marker::PhantomData, str::FromStr},
     data_encoding::HEXLOWER,
     serde::{
@@ -109,11 +109,7 @@ macro_rules! curves {
             }
         }
 
-        impl fmt::Debug for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                fmt::Display::fmt(self, f)
-            }
-        }
+        debug_as_text!($name);
 
         impl Serialize for $name {
             fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {

@@ -2,7 +2,7 @@
 
 use {
     super::{Deadline, Malformed},
-    crate::text::serde_as_text_or_bytes,
+    crate::text::{debug_as_text, serde_as_text_or_bytes},
     core::{fmt, str::FromStr},
     data_encoding::{BASE64, HEXLOWER_PERMISSIVE},
 };
@@ -111,16 +111,6 @@ impl fmt::Display for Salt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         HEXLOWER_PERMISSIVE.encode_display(&self.0).fmt(f)
     }
-}
-
-macro_rules! debug_as_text {
-    ($($name:ident),+) => {$(
-        impl fmt::Debug for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                fmt::Display::fmt(self, f)
-            }
-        }
-    )+};
 }
 
 debug_as_text!(Nonce, Salt);

@@ -87,6 +87,15 @@ impl<Q: Quantity> PerToken<Q> {
         Some(())
     }
 
+    /// Adds up quantities. Returns `None` if a sum overflows.
+    pub(crate) fn sum<'t>(quantities: impl IntoIterator<Item = (&'t TokenId, Q)>) -> Option<Self> {
+        let mut sum = Self::default();
+        for (token, quantity) in quantities {
+            sum.add(token, quantity)?;
+        }
+        Some(sum)
+    }
+
     /// Returns the quantity of `token`, or zero if it is absent.
     pub fn get(&self, token: &TokenId) -> Q {
         self.0.get(token).copied().unwrap_or_default()

@@ -201,7 +201,7 @@ impl Cache {
             self.reserve(holding, debit);
             self.account(&holding.0).used_ms = now_ms;
         }
-        for (account, _) in effects.nonces() {
+        for (account, _) in &effects.nonces {
             let known = self.account(account);
             (known.open, known.used_ms) = (known.open + 1, now_ms);
         }
@@ -226,14 +226,14 @@ impl Cache {
             }
             self.publish(holding, ledger);
         }
-        for (account, nonce) in effects.nonces() {
+        for (account, nonce) in &effects.nonces {
             let known = self.account(account);
             known.open = known.open.saturating_sub(1);
             if executed.is_none() {
                 ledger.free_nonce(account, nonce);
             }
         }
-        for ((account, key), allowed) in effects.keys() {
+        for ((account, key), allowed) in &effects.keys {
             let known = self.account(account);
             if executed.is_some_and(|height| known.is_news_of(*key, height)) {
                 ledger.set_key(account, *key, *allowed);

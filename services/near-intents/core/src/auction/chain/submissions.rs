@@ -150,7 +150,7 @@ impl Auction {
         let mut totals = BTreeMap::new();
         for (settlement, held) in open().filter_map(|one| Some((one, one.held.as_ref()?))) {
             ledger.cancel(held.clone());
-            for (account, nonce) in held.nonces() {
+            for (account, nonce) in &held.nonces {
                 ledger.free_nonce(account, nonce);
             }
             let Some(chain) = &self.state.chain else {
