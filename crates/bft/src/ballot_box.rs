@@ -77,7 +77,6 @@ impl Drop for Request {
 }
 
 /// Has the validator that runs with this data directory vote, for `mosaik-bft vote`.
-#[doc(hidden)]
 pub async fn request_vote(data_dir: &Path, charter: &Charter, next: Vec<PeerId>) -> io::Result<()> {
     let next = Validators::new(next).map_err(io::Error::other)?;
     let (folder, shown) = (directory::of(data_dir, charter), data_dir.display());

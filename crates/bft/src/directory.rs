@@ -28,8 +28,7 @@ pub(crate) fn of(data_dir: &Path, charter: &Charter) -> PathBuf {
 /// Returns the replica's folder, which it creates if necessary.
 pub(crate) fn prepare(data_dir: &Path, charter: &Charter) -> Result<PathBuf, JoinError> {
     let directory = of(data_dir, charter);
-    let failed =
-        |error: &dyn core::fmt::Display| Halt::Storage(format!("{}: {error}", directory.display()));
+    let failed = |error: &dyn core::fmt::Display| Halt::storage(&directory, error);
     let marker = match fs::read_to_string(directory.join(MARKER)) {
         Ok(marker) => marker,
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(&error).into()),
@@ -67,8 +66,7 @@ pub(crate) fn prepare_for<M: Machine>(
 }
 
 fn check_commands(path: &Path, shape: &Shape) -> Result<(), Halt> {
-    let failed =
-        |error: &dyn core::fmt::Display| Halt::Storage(format!("{}: {error}", path.display()));
+    let failed = |error: &dyn core::fmt::Display| Halt::storage(path, error);
     let wire = shape.to_marked_wire();
     match fs::read(path) {
         Ok(stored) if stored == wire => return Ok(()),

@@ -22,7 +22,11 @@ use {
     futures::FutureExt,
     mosaik::{GroupId, Network, PeerId, tickets::TicketValidator},
     parking_lot::RwLock,
-    std::{path::PathBuf, sync::Arc, thread},
+    std::{
+        path::{Path, PathBuf},
+        sync::Arc,
+        thread,
+    },
     tokio::{
         sync::{oneshot, watch},
         task::{JoinHandle, JoinSet},
@@ -95,7 +99,6 @@ pub async fn join<M: Machine>(
 }
 
 /// Like [`join`], for the demo's validator that equivocates and censors.
-#[doc(hidden)]
 pub async fn join_corrupt<M: Machine>(
     network: &Network,
     charter: &Charter,
@@ -229,21 +232,10 @@ fn run<M: Machine>(
     // The runtime wants a directory even if nothing is stored.
     let mut scratch = None;
     if let Some((signer, root)) = seat {
-        let disk = disk::File::open(&root.join("store.redb"));
-        let (disk, secrets) = match (disk, disk::SmallFile::open(&root.join("secrets"))) {
-            (Ok(disk), Ok(secrets)) => (Box::new(disk), Box::new(secrets)),
-            (Err(error), _) | (_, Err(error)) => return Halt::Storage(error),
-        };
-        if let Err(error) = directory::sync(&root) {
-            return Halt::Storage(format!("{}: {error}", root.display()));
+        match open_seat(signer, &root) {
+            Ok(seat) => parts.seat = Some(seat),
+            Err(halt) => return halt,
         }
-        let partition = "votes".to_owned();
-        parts.seat = Some(Seat {
-            signer,
-            disk,
-            secrets,
-            partition,
-        });
         config = config.with_storage_directory(root.join("engine"));
     } else {
         match tempfile::tempdir() {
@@ -265,6 +257,17 @@ fn run<M: Machine>(
             None => Halt::Closed,
         }
     })
+}
+
+fn open_seat(signer: PrivateKey, root: &Path) -> Result<Seat, Halt> {
+    let seat = Seat {
+        signer,
+        disk: Box::new(disk::File::open(&root.join("store.redb"))?),
+        secrets: Box::new(disk::SmallFile::open(&root.join("secrets"))?),
+        partition: "votes".to_owned(),
+    };
+    directory::sync(root).map_err(|error| Halt::storage(root, error))?;
+    Ok(seat)
 }
 
 impl<M: Machine> Group<M> {

@@ -119,82 +119,51 @@ pub(crate) const fn is_lag(problem: &Problem) -> bool {
 
 fn describe(problem: &Problem, charter: &Charter) -> inspect::Problem {
     let start_others = "Start the missing validators, all with the same charter.";
-    let (kind, peer, remedy) = match problem {
+    let (kind, remedy) = match problem {
         Problem::Starting { .. } => (
             problem_kind::EMPTY_REPLICA,
-            None,
             "Start the missing validators. If none is missing, too many have lost their data.",
         ),
         Problem::Stale(_) | Problem::PastEpoch => (
             problem_kind::STALE_REPLICA,
-            None,
             "Start any missing validators, and check this machine's clock.",
         ),
         Problem::ClockAhead(_) => (
             problem_kind::STALE_REPLICA,
-            None,
             "Check this machine's clock. If that is right, correct the validators' clocks, and wait \
              or move the state to a new group, as the manual says under \"Byzantine groups\".",
         ),
-        Problem::FastClock(peer, _) => (
+        Problem::FastClock(..) => (
             problem_kind::FAST_CLOCK,
-            Some(peer),
             "Correct that validator's clock, or this machine's.",
         ),
         Problem::Diverged(..) | Problem::QueryDiverged(_) => (
             problem_kind::DIFFERING_RESULTS,
-            None,
             "Fix the state machine, for example by replacing `HashMap` with `BTreeMap`, and restart the validators.",
         ),
         Problem::Upgrading(_) => (
             problem_kind::PENDING_UPGRADE,
-            None,
             "Run the same program on all validators, or vote the others out.",
         ),
-        Problem::NoQuorum { .. } => (problem_kind::LOST_QUORUM, None, start_others),
-        Problem::Unreachable(peer, _) => {
-            (problem_kind::MISSING_VALIDATOR, Some(peer), start_others)
-        }
-        Problem::Misbehaved(peer) => (
+        Problem::NoQuorum { .. } => (problem_kind::LOST_QUORUM, start_others),
+        Problem::Unreachable(..) => (problem_kind::MISSING_VALIDATOR, start_others),
+        Problem::Misbehaved(_) => (
             problem_kind::FAULTY_VALIDATOR,
-            Some(peer),
             "Ask its operator whether it runs twice or has lost data.",
         ),
         Problem::NoShare => (
             problem_kind::LOST_SHARE,
-            None,
             "Have the validators vote for their current list, which renews all shares.",
         ),
         Problem::NoDataDir => (
             problem_kind::NOT_DURABLE,
-            None,
             "Restart the node with a data directory.",
         ),
         Problem::Changing(_) => (
             problem_kind::PENDING_CHANGE,
-            None,
             "Start the new validators with data directories, or vote for another list.",
         ),
-        Problem::Halted(Halt::Diverged(_) | Halt::Machine(_) | Halt::OtherTypes(_)) => (
-            problem_kind::HALTED_GROUP,
-            None,
-            "Fix the state machine, and restart the node.",
-        ),
-        Problem::Halted(Halt::Outdated(_)) => (
-            problem_kind::HALTED_GROUP,
-            None,
-            "Restart the node with the validators' program.",
-        ),
-        Problem::Halted(Halt::KeyChanged) => (
-            problem_kind::HALTED_GROUP,
-            None,
-            "Find out why the validators have lost their data.",
-        ),
-        Problem::Halted(_) => (
-            problem_kind::HALTED_GROUP,
-            None,
-            "Check the disk and the log, and restart the node.",
-        ),
+        Problem::Halted(halt) => (problem_kind::HALTED_GROUP, remedy_for(halt)),
     };
     let mut described = inspect::Problem::default();
     described.subject.id = charter.id();
@@ -203,10 +172,23 @@ fn describe(problem: &Problem, charter: &Charter) -> inspect::Problem {
     remedy.clone_into(&mut described.remedy);
     described.is_error = is_error(problem);
     described.detail = problem.to_string();
+    if let Problem::FastClock(peer, _) | Problem::Unreachable(peer, _) | Problem::Misbehaved(peer) =
+        problem
+    {
+        described.peers.push(Digest::from_bytes(*peer.as_bytes()));
+    }
     described
-        .peers
-        .extend(peer.map(|peer| Digest::from_bytes(*peer.as_bytes())));
-    described
+}
+
+const fn remedy_for(halt: &Halt) -> &'static str {
+    match halt {
+        Halt::Diverged(_) | Halt::Machine(_) | Halt::OtherTypes(_) => {
+            "Fix the state machine, and restart the node."
+        }
+        Halt::Outdated(_) => "Restart the node with the validators' program.",
+        Halt::KeyChanged => "Find out why the validators have lost their data.",
+        _ => "Check the disk and the log, and restart the node.",
+    }
 }
 
 /// Exports the status until it no longer changes.

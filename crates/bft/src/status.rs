@@ -2,10 +2,10 @@
 
 use {
     crate::{charter::Charter, keys::ReceiptKey, roster::Roster},
-    core::time::Duration,
+    core::{fmt::Display, time::Duration},
     mosaik::PeerId,
     parking_lot::Mutex,
-    std::{collections::BTreeMap, sync::Arc, time::SystemTime},
+    std::{collections::BTreeMap, path::Path, sync::Arc, time::SystemTime},
 };
 
 /// The state of this node's replica.
@@ -162,6 +162,12 @@ pub enum Halt {
     /// The block at this height may use a variant that the validators have added, and this program lacks.
     #[error("block {0} may use a variant that this program lacks; upgrade the program")]
     Outdated(u64),
+}
+
+impl Halt {
+    pub(crate) fn storage(path: &Path, error: impl Display) -> Self {
+        Self::Storage(format!("{}: {error}", path.display()))
+    }
 }
 
 macro_rules! reasons {

@@ -5,6 +5,7 @@ use {
         keys::Rng,
         limits::Millis,
         net::{Absence, Lane, Peer, Wire},
+        status::Halt,
         validator::disk::{Changes, Disk},
     },
     bytes::Bytes,
@@ -156,17 +157,17 @@ impl Wire for Port {
 pub(crate) struct Memory(pub(super) Arc<Mutex<BTreeMap<Vec<u8>, Bytes>>>);
 
 impl Disk for Memory {
-    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, String> {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Halt> {
         Ok(self.0.lock().get(key).cloned())
     }
 
-    fn keys(&self, start: &[u8], end: &[u8]) -> Result<Vec<Vec<u8>>, String> {
+    fn keys(&self, start: &[u8], end: &[u8]) -> Result<Vec<Vec<u8>>, Halt> {
         let map = self.0.lock();
         let entries = map.range(start.to_vec()..end.to_vec());
         Ok(entries.map(|(key, _)| key.clone()).collect())
     }
 
-    fn commit(&mut self, changes: Changes) -> Result<(), String> {
+    fn commit(&mut self, changes: Changes) -> Result<(), Halt> {
         for (key, value) in changes {
             match value {
                 Some(value) => self.0.lock().insert(key, value),

@@ -1,7 +1,7 @@
 //! [`Disk`]: the ordered maps under a validator's store and secrets. The simulation has its own.
 
 use {
-    crate::message,
+    crate::{message, status::Halt},
     bytes::Bytes,
     mosaik::network::environment::replace_file,
     redb::{Database, ReadableDatabase, ReadableTable, TableDefinition},
@@ -15,15 +15,14 @@ use {
 /// Values to write, or `None` to delete a key.
 pub(crate) type Changes = BTreeMap<Vec<u8>, Option<Bytes>>;
 
-/// The errors are for people to read.
 pub(crate) trait Disk: Send {
-    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, String>;
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Halt>;
 
     /// Returns the keys from `start` up to, but not including, `end`.
-    fn keys(&self, start: &[u8], end: &[u8]) -> Result<Vec<Vec<u8>>, String>;
+    fn keys(&self, start: &[u8], end: &[u8]) -> Result<Vec<Vec<u8>>, Halt>;
 
     /// Makes all changes durable, or none.
-    fn commit(&mut self, changes: Changes) -> Result<(), String>;
+    fn commit(&mut self, changes: Changes) -> Result<(), Halt>;
 }
 
 const TABLE: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("store");
@@ -35,10 +34,10 @@ pub(crate) struct File {
 }
 
 impl File {
-    pub(crate) fn open(path: &Path) -> Result<Self, String> {
+    pub(crate) fn open(path: &Path) -> Result<Self, Halt> {
         let opened = Database::builder().set_cache_size(CACHE_BYTES).create(path);
         let mut file = Self {
-            database: opened.map_err(|error| format!("{}: {error}", path.display()))?,
+            database: opened.map_err(|error| Halt::storage(path, error))?,
             path: path.to_owned(),
         };
         // Creates the table.
@@ -46,13 +45,13 @@ impl File {
         Ok(file)
     }
 
-    fn with<T>(&self, run: impl FnOnce(&Database) -> Result<T, redb::Error>) -> Result<T, String> {
-        run(&self.database).map_err(|error| format!("{}: {error}", self.path.display()))
+    fn with<T>(&self, run: impl FnOnce(&Database) -> Result<T, redb::Error>) -> Result<T, Halt> {
+        run(&self.database).map_err(|error| Halt::storage(&self.path, error))
     }
 }
 
 impl Disk for File {
-    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, String> {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Halt> {
         self.with(|database| {
             let table = database.begin_read()?.open_table(TABLE)?;
             let value = table.get(key)?;
@@ -60,7 +59,7 @@ impl Disk for File {
         })
     }
 
-    fn keys(&self, start: &[u8], end: &[u8]) -> Result<Vec<Vec<u8>>, String> {
+    fn keys(&self, start: &[u8], end: &[u8]) -> Result<Vec<Vec<u8>>, Halt> {
         self.with(|database| {
             let table = database.begin_read()?.open_table(TABLE)?;
             let entries = table.range(start..end)?;
@@ -68,7 +67,7 @@ impl Disk for File {
         })
     }
 
-    fn commit(&mut self, changes: Changes) -> Result<(), String> {
+    fn commit(&mut self, changes: Changes) -> Result<(), Halt> {
         self.with(|database| {
             let transaction = database.begin_write()?;
             let mut table = transaction.open_table(TABLE)?;
@@ -91,30 +90,30 @@ pub(crate) struct SmallFile {
 }
 
 impl SmallFile {
-    pub(crate) fn open(path: &Path) -> Result<Self, String> {
+    pub(crate) fn open(path: &Path) -> Result<Self, Halt> {
         let entries = match fs::read(path) {
             Ok(bytes) => message::decode(&bytes).ok_or_else(|| "the file is damaged".to_owned()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(BTreeMap::new()),
             Err(error) => Err(error.to_string()),
         };
         Ok(Self {
-            entries: entries.map_err(|why| format!("{}: {why}", path.display()))?,
+            entries: entries.map_err(|why| Halt::storage(path, why))?,
             path: path.to_owned(),
         })
     }
 }
 
 impl Disk for SmallFile {
-    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, String> {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Halt> {
         Ok(self.entries.get(key).cloned())
     }
 
-    fn keys(&self, start: &[u8], end: &[u8]) -> Result<Vec<Vec<u8>>, String> {
+    fn keys(&self, start: &[u8], end: &[u8]) -> Result<Vec<Vec<u8>>, Halt> {
         let entries = self.entries.range(start.to_vec()..end.to_vec());
         Ok(entries.map(|(key, _)| key.clone()).collect())
     }
 
-    fn commit(&mut self, changes: Changes) -> Result<(), String> {
+    fn commit(&mut self, changes: Changes) -> Result<(), Halt> {
         for (key, value) in changes {
             match value {
                 Some(value) => self.entries.insert(key, value),
@@ -122,6 +121,6 @@ impl Disk for SmallFile {
             };
         }
         replace_file(&self.path, &message::encode(&self.entries))
-            .map_err(|error| format!("{}: {error}", self.path.display()))
+            .map_err(|error| Halt::storage(&self.path, error))
     }
 }

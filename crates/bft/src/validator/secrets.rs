@@ -32,23 +32,22 @@ impl Secret {
 
 impl Secrets {
     pub(super) fn get(&self, round: u64, secret: Secret) -> Result<Option<Bytes>, Halt> {
-        self.0.get(&secret.key(round)).map_err(Halt::Storage)
+        self.0.get(&secret.key(round))
     }
 
     /// Returns once the secret is on disk.
     pub(super) fn keep(&mut self, round: u64, secret: Secret, value: Bytes) -> Result<(), Halt> {
         let changes = [(secret.key(round), Some(value))];
-        self.0.commit(changes.into()).map_err(Halt::Storage)
+        self.0.commit(changes.into())
     }
 
     /// Erases everything from which a share of an earlier round than this one can be computed.
     pub(super) fn erase_before(&mut self, round: u64) -> Result<(), Halt> {
-        let keys = self.0.keys(&[], &key(round, Secret::DEALING, &[]));
-        let keys = keys.map_err(Halt::Storage)?;
+        let keys = self.0.keys(&[], &key(round, Secret::DEALING, &[]))?;
         if keys.is_empty() {
             return Ok(());
         }
         let changes = keys.into_iter().map(|key| (key, None));
-        self.0.commit(changes.collect()).map_err(Halt::Storage)
+        self.0.commit(changes.collect())
     }
 }

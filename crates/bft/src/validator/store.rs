@@ -91,13 +91,13 @@ impl Store {
     /// Returns the keys on disk whose number is below `end`.
     fn keys(&self, table: Table, end: u64) -> Result<Vec<Vec<u8>>, Halt> {
         let (start, end) = (key(table, 0, &[]), key(table, end, &[]));
-        self.disk.keys(&start, &end).map_err(Halt::Storage)
+        self.disk.keys(&start, &end)
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Halt> {
         match self.buffered.get(key) {
             Some(value) => Ok(value.clone()),
-            None => self.disk.get(key).map_err(Halt::Storage),
+            None => self.disk.get(key),
         }
     }
 
@@ -114,7 +114,7 @@ impl Store {
     fn sync(&mut self) -> Result<(), Halt> {
         self.buffered_bytes = 0;
         let changes = core::mem::take(&mut self.buffered);
-        self.disk.commit(changes).map_err(Halt::Storage)
+        self.disk.commit(changes)
     }
 
     fn put_block(&mut self, block: &Block) {

@@ -53,16 +53,11 @@ pub(crate) fn describe(receipt: &Receipt) -> Result<String, Failure> {
 }
 
 fn read_opening_key(path: &Path) -> Result<[u8; 32], Failure> {
-    check_private(path).map_err(|why| format!("{}: {why}", path.display()))?;
+    check_private(path).map_err(at(path))?;
     let text = File::open(path).and_then(|file| files::read_text(file, 1));
     let key = Digest::from_hex(text.map_err(at(path))?.trim());
-    let malformed = || {
-        format!(
-            "{}: an opening key has 64 hexadecimal digits",
-            path.display()
-        )
-    };
-    Ok(*key.ok_or_else(malformed)?.as_bytes())
+    let key = key.ok_or("an opening key has 64 hexadecimal digits");
+    Ok(*key.map_err(at(path))?.as_bytes())
 }
 
 /// Prints the entry that a receipt proves, and its text. Fails if the text stays sealed.
@@ -84,8 +79,7 @@ pub(crate) fn verify(
     }
     let opening_key = opening_key.or_else(|| Some(key_file(path)).filter(|it| it.exists()));
     if let Some(path) = opening_key.filter(|_| receipt.is_query().is_none()) {
-        let opened = receipt.open(read_opening_key(&path)?);
-        receipt = opened.map_err(|why| format!("{}: {why}", path.display()))?;
+        receipt = receipt.open(read_opening_key(&path)?).map_err(at(&path))?;
     }
     let entries = match receipt.commands::<Bytes>() {
         Err(CommandsError::Sealed) => None,
