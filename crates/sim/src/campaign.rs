@@ -8,7 +8,13 @@ use {
         panic::AssertUnwindSafe,
         sync::atomic::{AtomicU64, Ordering},
     },
-    std::{cell::RefCell, panic, sync::Mutex, thread},
+    std::{
+        cell::RefCell,
+        panic,
+        sync::Mutex,
+        thread,
+        time::{Duration, Instant},
+    },
 };
 
 thread_local! {
@@ -37,6 +43,8 @@ pub struct Outcome {
     pub passed: u64,
     /// The failed runs, sorted by number.
     pub failed: Vec<(u64, Failure)>,
+    /// How long the batch took.
+    pub took: Duration,
 }
 
 /// Calls `run` for `count` numbers starting at `first`, on `jobs` threads. Stops early once
@@ -48,6 +56,7 @@ pub fn run_all(
     enough: usize,
     run: impl Fn(u64) -> Result<(), Failure> + Sync,
 ) -> Outcome {
+    let started = Instant::now();
     let next = AtomicU64::new(first);
     let passed = AtomicU64::new(0);
     let failed = Mutex::new(Vec::new());
@@ -78,5 +87,6 @@ pub fn run_all(
     Outcome {
         passed: passed.into_inner(),
         failed,
+        took: started.elapsed(),
     }
 }

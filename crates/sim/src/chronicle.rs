@@ -4,7 +4,7 @@
 use {
     crate::{disk::Image, machine::Command},
     mosaik_protocol::consensus::{
-        CommittedEntry, Entry, EntryBody, Lineage, LogIndex, Member, Membership, Origin, Term,
+        CommittedEntry, Entry, EntryBody, Lineage, LogIndex, Member, Membership, Term,
     },
     std::{borrow::Cow, collections::BTreeMap},
 };
@@ -17,8 +17,8 @@ pub struct Line {
     /// For each entry, the term in which a member first applied it. The entry was committed in
     /// that term or an earlier one.
     pub known_in: Vec<Term>,
-    /// Every committed command in order, with its proposer and that proposer's sequence number.
-    pub commands: Vec<(Origin, u64, Command)>,
+    /// The tag of every committed command, in order.
+    pub tags: Vec<u64>,
 }
 
 impl Line {
@@ -43,10 +43,8 @@ impl Line {
         self.entries.push(applied.clone());
         self.known_in.push(term);
         if let Ok(EntryBody::Commands(commands)) = applied.entry.decode() {
-            let commands = commands.ops().zip(commands.iter());
-            self.commands.extend(
-                commands.map(|((origin, seq), bytes)| (origin, seq, Command::decode(bytes))),
-            );
+            let tags = commands.iter().map(|bytes| Command::decode(bytes).tag);
+            self.tags.extend(tags);
         }
     }
 }
@@ -75,10 +73,20 @@ impl Chronicle {
         self.lineages.get(&lineage)
     }
 
+    /// Returns the committed entries of `lineage`.
+    pub fn entries(&self, lineage: Lineage) -> &[CommittedEntry] {
+        self.line(lineage).map_or(&[], |line| &line.entries)
+    }
+
+    /// Returns the tags of the committed commands of `lineage`, in order.
+    pub fn tags(&self, lineage: Lineage) -> &[u64] {
+        self.line(lineage).map_or(&[], |line| &line.tags)
+    }
+
     /// Records that the new lineage `into` continues `from`, inheriting its log up to `applied`.
     pub fn go_on(&mut self, from: Lineage, into: Lineage, applied: LogIndex) {
         let mut line = Line::default();
-        for entry in self.line(from).into_iter().flat_map(|line| &line.entries) {
+        for entry in self.entries(from) {
             if entry.entry.index <= applied {
                 line.add(entry, entry.entry.term);
             }
@@ -90,7 +98,7 @@ impl Chronicle {
     /// Copies the committed entries of `from`, up to the index `applied`, to the recorded log
     /// of `into`. Returns whether the log of `into` begins with those entries afterwards.
     pub fn inherit(&mut self, from: Lineage, into: Lineage, applied: LogIndex) -> bool {
-        let entries = self.line(from).into_iter().flat_map(|line| &line.entries);
+        let entries = self.entries(from).iter();
         let entries: Vec<_> = entries.take(applied.0 as usize).cloned().collect();
         for entry in &entries {
             self.note(into, entry, entry.entry.term);
@@ -142,6 +150,12 @@ pub fn latest_membership(image: &Image) -> Option<Cow<'_, Membership>> {
         }
         None => snapshot.map(|meta| Cow::Borrowed(&meta.membership)),
     }
+}
+
+/// Returns the newest membership on the disk `image`. Unlike [`latest_membership`], it leaves a
+/// replacement of voters unfinished.
+pub fn written_membership(image: &Image) -> Option<&Membership> {
+    memberships(image, LogIndex(u64::MAX)).pop()
 }
 
 /// Returns the log's memberships, newest first, back to the one in force at `index`.

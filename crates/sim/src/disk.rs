@@ -53,14 +53,21 @@ impl Image {
         self.entries.back().map_or(self.base, Entry::position)
     }
 
+    /// Returns the snapshot, if it belongs to the stored lineage.
+    pub fn valid_snapshot(&self) -> Option<&Snapshot> {
+        let snapshot = self.snapshot.as_deref();
+        snapshot.filter(|snapshot| snapshot.lineage == self.hard.lineage)
+    }
+
+    /// Returns the last index of [`Self::valid_snapshot`], or zero.
+    pub fn snapshot_index(&self) -> LogIndex {
+        self.valid_snapshot()
+            .map_or_default(|snapshot| snapshot.meta.last.index)
+    }
+
     /// Returns the highest index covered by the log or by a snapshot of the same lineage.
     pub fn covers(&self) -> LogIndex {
-        let snapshot = self
-            .snapshot
-            .as_ref()
-            .filter(|s| s.lineage == self.hard.lineage);
-        let covered = snapshot.map_or(LogIndex::ZERO, |snapshot| snapshot.meta.last.index);
-        self.last().index.max(covered)
+        self.last().index.max(self.snapshot_index())
     }
 
     /// Returns the term at `index`, which may be that of an entry or of `base`.
@@ -113,12 +120,7 @@ impl Image {
                 self.base = position;
             }
             Record::Core(Write::Compact(upto)) => {
-                while self
-                    .entries
-                    .front()
-                    .is_some_and(|entry| entry.index <= upto)
-                {
-                    let entry = self.entries.pop_front().expect("the front exists");
+                while let Some(entry) = self.entries.pop_front_if(|entry| entry.index <= upto) {
                     self.base = entry.position();
                 }
             }

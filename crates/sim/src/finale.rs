@@ -4,10 +4,7 @@
 use {
     crate::{
         failure::Failure,
-        history::Call,
         invariants::{self, node_name},
-        linearizability,
-        node::Node,
         queue::{MILLI, Nanos, SECOND},
         world::{Ended, Halt, World},
     },
@@ -22,7 +19,9 @@ const PROGRESS: &str = "progress after the faults";
 
 /// Heals all faults and runs the final checks. Returns `Ok(false)` if the group did not converge
 /// but had lost a majority, which is not a violation.
-pub fn play(world: &mut World, policy: MergePolicy) -> Result<bool, Failure> {
+pub fn play(world: &mut World) -> Result<bool, Failure> {
+    // All nodes have the same policy.
+    let policy = world.nodes[0].config.merge;
     world.mend()?;
     match converge(world, policy) {
         Err(failure)
@@ -30,7 +29,7 @@ pub fn play(world: &mut World, policy: MergePolicy) -> Result<bool, Failure> {
                 && (world.lost_a_majority() || world.abstains_for_good()) =>
         {
             if !world.has_silent_loss {
-                world.linearizable(linearizability::check_history)?;
+                world.linearizable()?;
             }
             Ok(false)
         }
@@ -56,13 +55,14 @@ fn converge(world: &mut World, policy: MergePolicy) -> Result<(), Failure> {
 
 /// Returns the nodes that are up and not leaving.
 pub fn members(world: &World) -> Vec<usize> {
-    let stay = |node: &&Node| node.is_up() && !node.leaving;
-    world
-        .nodes
-        .iter()
-        .filter(stay)
-        .map(|node| node.id)
-        .collect()
+    world.select(|node| node.is_up() && !node.leaving)
+}
+
+/// Describes the status of each of the [`members`], one per line.
+pub(crate) fn describe_members(world: &World) -> String {
+    let describe = |id: usize| format!("{}: {:?}", node_name(id), world.nodes[id].view);
+    let views: Vec<_> = members(world).into_iter().map(describe).collect();
+    views.join("\n")
 }
 
 /// Runs the simulation for `time`, ignoring alarms.
@@ -103,17 +103,12 @@ fn ask(world: &mut World, node: usize, until: Nanos) -> Result<(), Failure> {
             } else {
                 // Use unique values, so that the checker can distinguish the writes.
                 let value = 1_000_000 + world.number();
-                world.propose(node, &[(0, Call::Swap(value))], None)?[0]
+                world.swap(node, 0, value)?
             };
-            let ended = loop {
-                if let Some((.., ended)) = world.ended.iter().find(|(id, ..)| *id == operation) {
-                    break Some(*ended);
-                }
-                if world.now() >= until {
-                    break None;
-                }
+            while world.outcome(operation).is_none() && world.now() < until {
                 pass(world, 20 * MILLI)?;
-            };
+            }
+            let ended = world.outcome(operation);
             world.ended.clear();
             if matches!(ended, Some(Ended::Answered(_))) {
                 break;
@@ -152,5 +147,5 @@ pub fn look_back(world: &World, policy: MergePolicy) -> Result<(), Failure> {
     for survivor in &survivors {
         held(&BTreeSet::from([*survivor]), &|by| by == *survivor)?;
     }
-    world.linearizable(linearizability::check_history)
+    world.linearizable()
 }

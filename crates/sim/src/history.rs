@@ -146,14 +146,10 @@ impl History {
             let id = OperationId(at);
             let number = held.get(&id).map(|number| (*number, false));
             let place = number.or(operation.place);
-            if operation.answered.is_some() && answered(id) {
+            let answered = operation.answered.filter(|_| answered(id));
+            if answered.is_some() || number.is_some() {
                 operations.push(Operation {
-                    place,
-                    ..operation.clone()
-                });
-            } else if number.is_some() {
-                operations.push(Operation {
-                    answered: None,
+                    answered,
                     place,
                     ..operation.clone()
                 });

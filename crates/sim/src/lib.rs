@@ -21,7 +21,6 @@ pub mod mutants;
 pub mod nemesis;
 pub mod network;
 pub mod node;
-pub mod open;
 mod promises;
 pub mod queue;
 pub mod repair;

@@ -8,16 +8,17 @@ use {
         failure::Failure,
         guarded, kept,
         large::{Large, Situation},
-        lifecycle, mutants, open, repair, requests,
-        run::{self, Options},
+        lifecycle, mutants, repair, requests,
+        run::{self, Options, Runner},
         scenario,
         trace::Trace,
     },
     std::{
+        fmt::Display,
         hint::black_box,
         process::ExitCode,
         sync::atomic::{AtomicU64, Ordering},
-        time::{Duration, Instant},
+        time::Instant,
     },
 };
 
@@ -32,7 +33,7 @@ struct Family {
     /// The flag that replays one run, without its dashes.
     flag: &'static str,
     plural: &'static str,
-    run: fn(u64, &Options, Trace) -> Result<usize, Failure>,
+    run: Runner,
 }
 
 const LIFECYCLES: Family = Family {
@@ -179,7 +180,8 @@ fn main() -> ExitCode {
 fn execute(arguments: &Arguments) -> Vec<bool> {
     let mut ran = Vec::new();
     if let Some(seed) = arguments.seed {
-        ran.push(replay(seed, &arguments.options));
+        let result = run::run(seed, &arguments.options, Trace::printed());
+        ran.push(show("seed", seed, result));
     }
     if let Some(name) = &arguments.scenario {
         ran.push(tell(name, &arguments.options));
@@ -198,11 +200,8 @@ fn execute(arguments: &Arguments) -> Vec<bool> {
             continue;
         };
         let result = run(seed, &arguments.options, Trace::printed());
-        match &result {
-            Ok(writes) => println!("{flag} {seed}: no violation; {writes} acknowledged"),
-            Err(failure) => println!("{flag} {seed}: {failure}"),
-        }
-        ran.push(result.is_ok());
+        let result = result.map(|writes| format!("no violation; {writes} acknowledged"));
+        ran.push(show(flag, seed, result));
     }
     campaign::silence_panics();
     if arguments.determinism || arguments.ci {
@@ -211,25 +210,20 @@ fn execute(arguments: &Arguments) -> Vec<bool> {
     if arguments.scenarios || arguments.ci {
         ran.push(scenarios(arguments));
     }
-    if let Some(count) = arguments.seeds.or(arguments.ci.then_some(CI_SEEDS)) {
+    let or_in_ci = |count: Option<u64>, in_ci| count.or(arguments.ci.then_some(in_ci));
+    if let Some(count) = or_in_ci(arguments.seeds, CI_SEEDS) {
         ran.push(seeds(count, arguments));
     }
-    if let Some(count) = arguments.lifecycles.or(arguments.ci.then_some(CI_SEEDS)) {
+    if let Some(count) = or_in_ci(arguments.lifecycles, CI_SEEDS) {
         ran.push(runs(&LIFECYCLES, count, arguments));
     }
-    if let Some(count) = arguments
-        .defaults_runs
-        .or(arguments.ci.then_some(CI_DEFAULTS))
-    {
+    if let Some(count) = or_in_ci(arguments.defaults_runs, CI_DEFAULTS) {
         ran.push(runs_with_defaults(count, arguments));
     }
-    if let Some(count) = arguments
-        .guarded_runs
-        .or(arguments.ci.then_some(CI_GUARDED))
-    {
+    if let Some(count) = or_in_ci(arguments.guarded_runs, CI_GUARDED) {
         ran.push(runs(&GUARDED, count, arguments));
     }
-    if let Some(count) = arguments.kept_runs.or(arguments.ci.then_some(CI_KEPT)) {
+    if let Some(count) = or_in_ci(arguments.kept_runs, CI_KEPT) {
         ran.push(runs(&KEPT, count, arguments));
     }
     if let Some(count) = arguments.repair_runs {
@@ -245,7 +239,7 @@ fn execute(arguments: &Arguments) -> Vec<bool> {
     if let Some(count) = arguments.request_runs {
         ran.push(runs(&REQUESTS, count, arguments));
     }
-    if let Some(count) = arguments.damage_runs.or(arguments.ci.then_some(CI_DAMAGE)) {
+    if let Some(count) = or_in_ci(arguments.damage_runs, CI_DAMAGE) {
         ran.push(runs(&DAMAGE, count, arguments));
     }
     if arguments.mutants {
@@ -254,17 +248,12 @@ fn execute(arguments: &Arguments) -> Vec<bool> {
     ran
 }
 
-fn replay(seed: u64, options: &Options) -> bool {
-    match run::run(seed, options, Trace::printed()) {
-        Ok(report) => {
-            println!("seed {seed}: {report}");
-            true
-        }
-        Err(failure) => {
-            println!("seed {seed}: {failure}");
-            false
-        }
-    }
+/// Prints the result of a replay, and returns whether the run has passed.
+fn show(flag: &str, seed: u64, result: Result<impl Display, Failure>) -> bool {
+    result
+        .inspect(|report| println!("{flag} {seed}: {report}"))
+        .inspect_err(|failure| println!("{flag} {seed}: {failure}"))
+        .is_ok()
 }
 
 fn tell(name: &str, options: &Options) -> bool {
@@ -282,7 +271,6 @@ fn tell(name: &str, options: &Options) -> bool {
 
 fn determinism(arguments: &Arguments) -> bool {
     const SEEDS: u64 = 12;
-    let started = Instant::now();
     let outcome = campaign::run_all(arguments.first, SEEDS, arguments.jobs, 1, |seed| {
         let once = run::run(seed, &arguments.options, Trace::told())?;
         let again = run::run(seed, &arguments.options, Trace::told())?;
@@ -300,28 +288,22 @@ fn determinism(arguments: &Arguments) -> bool {
             format!("the traces differ first at {differs:?}"),
         ))
     });
-    summary("determinism", &outcome, started.elapsed(), |seed| {
-        seed_command(seed, arguments)
+    summary("determinism", &outcome, |seed| {
+        replay_flags("seed", seed, &arguments.options)
     })
 }
 
 fn scenarios(arguments: &Arguments) -> bool {
-    let started = Instant::now();
     let all = scenario::ALL;
     let outcome = campaign::run_all(0, all.len() as u64, arguments.jobs, usize::MAX, |number| {
         scenario::run_named(all[number as usize].0, &arguments.options, Trace::hashed)
     });
-    summary("scenarios", &outcome, started.elapsed(), |number| {
-        format!(
-            "--scenario {}{}",
-            all[number as usize].0,
-            options_text(&arguments.options)
-        )
+    summary("scenarios", &outcome, |number| {
+        replay_flags("scenario", all[number as usize].0, &arguments.options)
     })
 }
 
 fn seeds(count: u64, arguments: &Arguments) -> bool {
-    let started = Instant::now();
     let apart = AtomicU64::new(0);
     let outcome = campaign::run_all(arguments.first, count, arguments.jobs, 10, |seed| {
         let report = run::run(seed, &arguments.options, Trace::hashed())?;
@@ -329,13 +311,12 @@ fn seeds(count: u64, arguments: &Arguments) -> bool {
         Ok(())
     });
     println!("  {} ended with a majority lost", apart.into_inner());
-    summary("seeds", &outcome, started.elapsed(), |seed| {
-        seed_command(seed, arguments)
+    summary("seeds", &outcome, |seed| {
+        replay_flags("seed", seed, &arguments.options)
     })
 }
 
 fn runs(family: &Family, count: u64, arguments: &Arguments) -> bool {
-    let started = Instant::now();
     let writes = AtomicU64::new(0);
     let outcome = campaign::run_all(arguments.first, count, arguments.jobs, 10, |seed| {
         let acknowledged = (family.run)(seed, &arguments.options, Trace::hashed())?;
@@ -343,17 +324,12 @@ fn runs(family: &Family, count: u64, arguments: &Arguments) -> bool {
         Ok(())
     });
     println!("  {} writes were acknowledged", writes.into_inner());
-    summary(family.plural, &outcome, started.elapsed(), |seed| {
-        format!(
-            "--{} {seed}{}",
-            family.flag,
-            options_text(&arguments.options)
-        )
+    summary(family.plural, &outcome, |seed| {
+        replay_flags(family.flag, seed, &arguments.options)
     })
 }
 
 fn runs_with_defaults(count: u64, arguments: &Arguments) -> bool {
-    let started = Instant::now();
     let totals = [const { AtomicU64::new(0) }; 3];
     let outcome = campaign::run_all(arguments.first, count, arguments.jobs, 10, |seed| {
         let report = defaults::report(seed, &arguments.options, Trace::hashed())?;
@@ -366,12 +342,8 @@ fn runs_with_defaults(count: u64, arguments: &Arguments) -> bool {
     let [writes, displaced, acquisitions] = totals.map(AtomicU64::into_inner);
     println!("  {writes} writes were acknowledged, and merges displaced {displaced}");
     println!("  locks were acquired {acquisitions} times");
-    summary(DEFAULTS.plural, &outcome, started.elapsed(), |seed| {
-        format!(
-            "--{} {seed}{}",
-            DEFAULTS.flag,
-            options_text(&arguments.options)
-        )
+    summary(DEFAULTS.plural, &outcome, |seed| {
+        replay_flags(DEFAULTS.flag, seed, &arguments.options)
     })
 }
 
@@ -402,7 +374,6 @@ fn planning_time() {
 }
 
 fn all_mutants(arguments: &Arguments) -> bool {
-    let started = Instant::now();
     let names = arguments
         .options
         .mutant
@@ -418,22 +389,19 @@ fn all_mutants(arguments: &Arguments) -> bool {
         usize::MAX,
         |number| {
             let name = names[number as usize];
-            if let Some((_, why)) = open::UNNOTICED.iter().find(|(known, _)| *known == name) {
-                println!("  {name}: not detected, {why}");
-                return Ok(());
-            }
             let found = mutants::hunt(name, &arguments.options)?;
             println!("  {name}: found by {found}");
             Ok(())
         },
     );
-    summary("mutants", &outcome, started.elapsed(), |number| {
+    summary("mutants", &outcome, |number| {
         format!("--mutants --mutant {}", names[number as usize])
     })
 }
 
-fn options_text(options: &Options) -> String {
-    let mut words = Vec::new();
+/// Returns the flags that replay one run.
+fn replay_flags(flag: &str, value: impl Display, options: &Options) -> String {
+    let mut words = vec![format!("--{flag} {value}")];
     let defaults = Options::default();
     if options.members != defaults.members {
         words.push(format!(" --members {}", options.members));
@@ -447,11 +415,7 @@ fn options_text(options: &Options) -> String {
     words.concat()
 }
 
-fn seed_command(seed: u64, arguments: &Arguments) -> String {
-    format!("--seed {seed}{}", options_text(&arguments.options))
-}
-
-fn summary(what: &str, outcome: &Outcome, took: Duration, command: impl Fn(u64) -> String) -> bool {
+fn summary(what: &str, outcome: &Outcome, command: impl Fn(u64) -> String) -> bool {
     for (number, failure) in &outcome.failed {
         println!("  {failure}");
         println!(
@@ -462,7 +426,7 @@ fn summary(what: &str, outcome: &Outcome, took: Duration, command: impl Fn(u64) 
     let (passed, failed) = (outcome.passed, outcome.failed.len());
     println!(
         "{what}: {passed} passed, {failed} failed ({:.1} s)",
-        took.as_secs_f64()
+        outcome.took.as_secs_f64()
     );
     failed == 0
 }

@@ -7,7 +7,7 @@ use {
         campaign, defaults,
         failure::Failure,
         guarded, kept, repair, requests,
-        run::{self, Options},
+        run::{self, Options, Runner},
         scenario,
         trace::Trace,
     },
@@ -15,7 +15,7 @@ use {
 };
 
 /// How many seeds [`hunt`] tries.
-const SEEDS: u64 = 600;
+const SEEDS: usize = 600;
 
 /// Whether this build includes mutants.
 pub const AVAILABLE: bool = cfg!(feature = "mutants");
@@ -71,58 +71,36 @@ pub fn hunt(name: &'static str, options: &Options) -> Result<String, Failure> {
         ..*options
     };
 
-    let seed_notices = |seed: u64| {
-        let ran = campaign::guarded(|| run::run(seed, &options, Trace::hashed()).map(drop));
+    let notices = |run: &dyn Fn(&Options) -> Result<(), Failure>| {
         // The failure counts only if the same run passes without the mutant.
-        let noticed = ran.err().filter(|_| {
-            campaign::guarded(|| run::run(seed, &sound, Trace::hashed()).map(drop)).is_ok()
-        });
-        noticed.map(|failure| format!("--seed {seed}: {failure}"))
+        let failure = campaign::guarded(|| run(&options)).err();
+        failure.filter(|_| campaign::guarded(|| run(&sound)).is_ok())
     };
-    let scenario_notices = |name: &str| {
-        let ran = campaign::guarded(|| scenario::run_named(name, &options, Trace::hashed));
-        let noticed = ran.err().filter(|_| {
-            campaign::guarded(|| scenario::run_named(name, &sound, Trace::hashed)).is_ok()
-        });
-        noticed.map(|failure| format!("--scenario {name}: {failure}"))
+    let search = |flag: &str, runner: Runner, seeds: &mut dyn Iterator<Item = u64>| {
+        seeds.take(SEEDS).find_map(|seed| {
+            let failure = notices(&|options| runner(seed, options, Trace::hashed()).map(drop))?;
+            Some(format!("--{flag} {seed}: {failure}"))
+        })
     };
-    let survived = || Failure::new("every mutant is detected", format!("{name} survived"));
-    let family_notices =
-        |flag: &str, family: fn(u64, &Options, Trace) -> Result<usize, Failure>, seed: u64| {
-            let run = |with| campaign::guarded(|| family(seed, with, Trace::hashed()).map(drop));
-            let noticed = run(&options).err().filter(|_| run(&sound).is_ok());
-            noticed.map(|failure| format!("--{flag} {seed}: {failure}"))
-        };
-    if requests::PLANTED.contains(&name) {
-        return (0..SEEDS)
-            .find_map(|seed| family_notices("request", requests::run, seed))
-            .ok_or_else(survived);
-    }
-    if let Some((flag, seeds)) = repair::seeds_against(name) {
-        let family = if flag == "repair" {
-            repair::run
-        } else {
-            repair::placement::run
-        };
-        return seeds
-            .take(SEEDS as usize)
-            .find_map(|seed| family_notices(flag, family, seed))
-            .ok_or_else(survived);
-    }
-    if let Some((flag @ ("defaults" | "guarded" | "kept"), _)) = name.split_once('-') {
-        let family = match flag {
-            "defaults" => defaults::run,
-            "guarded" => guarded::run,
-            _ => kept::run,
-        };
-        return (0..SEEDS)
-            .find_map(|seed| family_notices(flag, family, seed))
-            .ok_or_else(survived);
-    }
-    // All scenarios together take as long as a few seeds.
-    scenario::ALL
-        .iter()
-        .find_map(|(name, _)| scenario_notices(name))
-        .or_else(|| (0..SEEDS).find_map(seed_notices))
-        .ok_or_else(survived)
+    let scenario_notices = |(name, _): &(&str, &str)| {
+        let failure = notices(&|options| scenario::run_named(name, options, Trace::hashed))?;
+        Some(format!("--scenario {name}: {failure}"))
+    };
+    let plain: Runner = |seed, options, trace| Ok(run::run(seed, options, trace)?.acknowledged);
+    let mut seeds = 0..;
+    let found = match name.split_once('-') {
+        _ if requests::PLANTED.contains(&name) => search("request", requests::run, &mut seeds),
+        _ if let Some((flag, runner, mut seeds)) = repair::seeds_against(name) => {
+            search(flag, runner, &mut seeds)
+        }
+        Some(("defaults", _)) => search("defaults", defaults::run, &mut seeds),
+        Some(("guarded", _)) => search("guarded", guarded::run, &mut seeds),
+        Some(("kept", _)) => search("kept", kept::run, &mut seeds),
+        // All scenarios together take as long as a few seeds.
+        _ => scenario::ALL
+            .iter()
+            .find_map(scenario_notices)
+            .or_else(|| search("seed", plain, &mut seeds)),
+    };
+    found.ok_or_else(|| Failure::new("every mutant is detected", format!("{name} survived")))
 }

@@ -318,13 +318,7 @@ pub fn divide(
     };
     network.heal();
     match division {
-        Division::One(node) => {
-            network.divide(
-                &(0..len)
-                    .map(|other| usize::from(other == node))
-                    .collect::<Vec<_>>(),
-            );
-        }
+        Division::One(node) => network.isolate(&[node]),
         Division::MinorityWith(node) | Division::MajorityWith(node) => {
             let majority = members.len() / 2 + 1;
             let minority = members.len().saturating_sub(majority);
@@ -338,10 +332,8 @@ pub fn divide(
                 .collect();
             rng.shuffle(&mut company);
             company.truncate(side_len - 1);
-            let sides: Vec<usize> = (0..len)
-                .map(|other| usize::from(other == node || company.contains(&other)))
-                .collect();
-            network.divide(&sides);
+            company.push(node);
+            network.isolate(&company);
         }
         Division::Ring => {
             let mut order: Vec<usize> = (0..len).collect();

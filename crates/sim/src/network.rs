@@ -59,6 +59,15 @@ impl Weather {
     }
 }
 
+/// Adds a row and a column of default values to a table of all pairs of nodes.
+pub(crate) fn add_node<T: Clone + Default>(table: &mut Vec<Vec<T>>) {
+    let len = table.len() + 1;
+    table.push(Vec::new());
+    for row in table {
+        row.resize(len, T::default());
+    }
+}
+
 /// The directed paths between all nodes.
 #[derive(Clone, Debug)]
 pub struct Network {
@@ -84,26 +93,14 @@ impl Network {
     }
 
     /// Number of nodes.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.cut.len()
-    }
-
-    /// Whether there are no nodes.
-    pub fn is_empty(&self) -> bool {
-        self.cut.is_empty()
     }
 
     /// Adds a node that is connected to all others.
     pub fn grow(&mut self) {
-        for row in &mut self.cut {
-            row.push(false);
-        }
-        for row in &mut self.last_arrival {
-            row.push(0);
-        }
-        let len = self.len() + 1;
-        self.cut.push(vec![false; len]);
-        self.last_arrival.push(vec![0; len]);
+        add_node(&mut self.cut);
+        add_node(&mut self.last_arrival);
     }
 
     /// Cuts or restores the path from one node to another.
@@ -118,6 +115,12 @@ impl Network {
                 self.cut[from][to] = sides[from] != sides[to];
             }
         }
+    }
+
+    /// Partitions the network into the nodes of `side` and all others.
+    pub fn isolate(&mut self, side: &[usize]) {
+        let sides = (0..self.len()).map(|node| usize::from(side.contains(&node)));
+        self.divide(&sides.collect::<Vec<_>>());
     }
 
     /// Arranges the nodes in a ring in the given order, connecting each only to its two neighbours.

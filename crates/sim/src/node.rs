@@ -7,11 +7,13 @@ use {
         invariants::Subject,
         machine::Machine,
         queue::Nanos,
+        rng::Rng,
+        setup::GROUP,
     },
     mosaik_primitives::time::Instant,
     mosaik_protocol::consensus::{
-        Config, Core, Input, Lineage, LogIndex, Member, Membership, PeerKey, ProposalId, ReadId,
-        RoleName, SnapshotMeta, Term, Token,
+        Config, Core, Input, Lineage, LogIndex, Member, Membership, PeerKey, Position, Preference,
+        ProposalId, ReadId, RoleName, SnapshotMeta, Term, Token,
     },
     std::collections::{BTreeMap, VecDeque},
 };
@@ -247,6 +249,15 @@ impl Node {
         }
     }
 
+    /// A node with default settings on a host of its own, whose clock has a random offset.
+    pub(crate) fn random(id: usize, rng: &mut Rng) -> Self {
+        let config = Config::new(GROUP, Self::key(id), 0, 0);
+        Self {
+            host: id,
+            ..Self::new(id, config, rng.below(1 << 40))
+        }
+    }
+
     /// Returns the key of node `id`. Keys encode the node's letter for traces, and sort by `id`.
     pub fn key(id: usize) -> PeerKey {
         let mut bytes = [0; 32];
@@ -286,6 +297,22 @@ impl Node {
     /// Returns whether the node is up and considers itself leader.
     pub fn leads(&self) -> bool {
         self.is_up() && self.view.leading
+    }
+
+    /// Returns whether the node only reads, and so never votes.
+    pub fn is_observer(&self) -> bool {
+        self.config.preference == Preference::Observer
+    }
+
+    /// Returns whether the node's core reports a stall.
+    pub fn is_stalled(&self) -> bool {
+        self.core.as_ref().and_then(Core::stall).is_some()
+    }
+
+    /// Returns whether the node's core still needs the snapshot that ends at `last`.
+    pub(crate) fn wants_snapshot(&self, last: Position) -> bool {
+        let core = self.core.as_ref();
+        core.is_some_and(|core| core.wants_snapshot(last))
     }
 
     /// Refreshes `view` from the core, or from the disk if the process is down.

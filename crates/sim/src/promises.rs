@@ -1,7 +1,7 @@
 //! [`Promises`]: checks that a group has one history, across all of its lineages.
 
 use {
-    crate::{failure::Failure, history::Call, invariants, queue::Nanos, world::World},
+    crate::{failure::Failure, invariants, queue::Nanos, world::World},
     std::collections::{BTreeMap, BTreeSet},
 };
 
@@ -22,7 +22,7 @@ impl Promises {
     }
 
     fn swap(&mut self, world: &mut World, node: usize, value: u64) -> Result<u64, Failure> {
-        world.propose(node, &[(0, Call::Swap(value))], None)?;
+        world.swap(node, 0, value)?;
         let (&tag, _) = world.tags.last_key_value().expect("it was proposed");
         self.pending.insert(tag, self.promised.len());
         Ok(tag)

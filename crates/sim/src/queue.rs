@@ -90,16 +90,6 @@ impl<E> Queue<E> {
         self.now = self.now.max(until);
         None
     }
-
-    /// Returns the number of scheduled events.
-    pub fn len(&self) -> usize {
-        self.heap.len()
-    }
-
-    /// Returns whether the queue is empty.
-    pub fn is_empty(&self) -> bool {
-        self.heap.is_empty()
-    }
 }
 
 #[cfg(test)]

@@ -16,6 +16,12 @@ pub const fn splitmix64(state: u64) -> u64 {
     Prng::new(state).next()
 }
 
+/// Mixes each byte of `text` into `state`.
+pub(crate) fn hash_text(state: u64, text: &str) -> u64 {
+    text.bytes()
+        .fold(state, |hash, byte| splitmix64(hash ^ u64::from(byte)))
+}
+
 impl Rng {
     /// Creates a generator from `seed`.
     pub fn new(seed: u64) -> Self {
@@ -26,10 +32,7 @@ impl Rng {
 
     /// Derives an independent generator from `seed` and `label`.
     pub fn split(seed: u64, label: &str) -> Self {
-        let mixed = label.bytes().fold(splitmix64(seed), |hash, byte| {
-            splitmix64(hash ^ u64::from(byte))
-        });
-        Self::new(mixed)
+        Self::new(hash_text(splitmix64(seed), label))
     }
 
     /// The next 64 bits.

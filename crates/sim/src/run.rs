@@ -15,7 +15,6 @@ use {
         world::{Ended, Event, Evidence, Halt, World},
     },
     core::fmt,
-    mosaik_protocol::consensus::{MergePolicy, Preference},
 };
 
 /// The parameters of a run, other than its seed.
@@ -41,6 +40,9 @@ impl Default for Options {
         }
     }
 }
+
+/// Runs one seed of some kind of randomized run, and returns its number of acknowledged writes.
+pub type Runner = fn(u64, &Options, Trace) -> Result<usize, Failure>;
 
 /// The statistics of a successful run.
 #[derive(Debug)]
@@ -103,7 +105,6 @@ struct Run {
     clients: Vec<Client>,
     faults: u64,
     values: u64,
-    policy: MergePolicy,
     /// Set if disks are damaged besides the other faults.
     damage: Option<Evidence>,
 }
@@ -137,13 +138,11 @@ fn run_with(
     trace: Trace,
 ) -> Result<Report, Failure> {
     mutants::with(options.mutant, || {
-        let (mut world, policy) = setup::world(seed, options, trace);
+        let mut world = setup::world(seed, options, trace);
         if damage.is_some() {
             // Damage is injected only into a group with one history.
             let voters = world.nodes[..options.members].iter();
-            let voters = voters
-                .filter(|it| it.config.preference != Preference::Observer)
-                .count();
+            let voters = voters.filter(|node| !node.is_observer()).count();
             for node in &mut world.nodes {
                 node.durable = true;
                 node.config.min_voters = (voters / 2 + 1) as u32;
@@ -162,14 +161,13 @@ fn run_with(
             clients,
             faults: 0,
             values: 0,
-            policy,
             damage,
         };
         run.begin(options);
         run.under_faults(options.seconds * SECOND)?;
         let mut world = run.world;
         world.watch_leaders = false;
-        let together = finale::play(&mut world, run.policy)?;
+        let together = finale::play(&mut world)?;
         Ok(Report {
             together,
             acknowledged: world.acknowledged.len(),
@@ -266,25 +264,13 @@ impl Run {
     }
 
     fn view(&self) -> View {
-        let of = |wanted: fn(&Node) -> bool| -> Vec<usize> {
-            self.world
-                .nodes
-                .iter()
-                .filter(|node| wanted(node))
-                .map(|node| node.id)
-                .collect()
-        };
+        let world = &self.world;
         View {
-            running: of(Node::is_up),
-            down: of(|node| node.process == Process::Down),
-            absent: of(|node| node.process == Process::Absent && !node.is_duplicate()),
-            leader: self
-                .world
-                .nodes
-                .iter()
-                .find(|node| node.leads())
-                .map(|node| node.id),
-            duplicate: self.world.has_duplicate(),
+            running: world.select(Node::is_up),
+            down: world.select(|node| node.process == Process::Down),
+            absent: world.select(|node| node.process == Process::Absent && !node.is_duplicate()),
+            leader: world.nodes.iter().position(Node::leads),
+            duplicate: world.has_duplicate(),
         }
     }
 

@@ -87,8 +87,8 @@ fn habits(rng: &mut Rng) -> Habits {
     }
 }
 
-/// Returns the world for `seed` and its merge policy.
-pub fn world(seed: u64, options: &Options, trace: Trace) -> (World, MergePolicy) {
+/// Returns the world for `seed`.
+pub fn world(seed: u64, options: &Options, trace: Trace) -> World {
     let mut rng = Rng::split(seed, "setup");
     let spares = rng.below(3) as usize;
     let count = options.members + spares;
@@ -118,7 +118,5 @@ pub fn world(seed: u64, options: &Options, trace: Trace) -> (World, MergePolicy)
             node
         })
         .collect();
-    let habits = habits(&mut rng);
-    let merge = config.merge;
-    (World::new(seed, nodes, habits, trace), merge)
+    World::new(seed, nodes, habits(&mut rng), trace)
 }

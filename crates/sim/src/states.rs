@@ -17,10 +17,11 @@ use {
 
 #[derive(Debug)]
 pub(crate) struct States {
-    /// The registers. One with the value 0 is absent.
-    map: Content<Keyed<MapKind>>,
-    /// One item for each command.
-    topic: topics::State,
+    /// In [`Self::apply`], the registers. One with the value 0 is absent.
+    pub(crate) map: Content<Keyed<MapKind>>,
+    /// In [`Self::apply`], one item for each command.
+    pub(crate) topic: topics::State,
+    empty_map: fn() -> Keyed<MapKind>,
 }
 
 fn empty_map() -> Keyed<MapKind> {
@@ -38,6 +39,11 @@ impl States {
             max_bytes: Some(1 << 10),
             ..Settings::default()
         };
+        Self::with(empty_map, declared)
+    }
+
+    /// Creates an empty map, and a topic with the settings `declared`.
+    pub(crate) fn with(empty_map: fn() -> Keyed<MapKind>, declared: Settings) -> Self {
         let create = topics::Command(
             None,
             Operation::Create {
@@ -50,6 +56,7 @@ impl States {
         Self {
             map: Content::new(empty_map()),
             topic,
+            empty_map,
         }
     }
 
@@ -65,9 +72,14 @@ impl States {
 
         // A client repeats its request when a reply is lost.
         for _ in 0..2 {
+            let turn = Turn {
+                session: command.key.into(),
+                number: index,
+                after: self.topic.version,
+            };
             let expected = Outcome::Published(vec![(index - 1, 1)], None);
             assert_eq!(
-                self.publish(command, index),
+                self.publish(turn, &command.encode(), index),
                 expected,
                 "the topic differs from the model"
             );
@@ -97,51 +109,51 @@ impl States {
             (None, None) => KeyedOperation::Remove(key),
         };
         let bytes = snapshot::encode(&snapshot::Command::Operate(0, operation));
+        self.apply_to_map(&bytes.expect("bytes can be encoded"), index);
+    }
+
+    pub(crate) fn apply_to_map(&mut self, command: &[u8], index: u64) {
         let cx = Cx {
             index,
             ..Cx::default()
         };
-        self.map.apply(
-            &bytes.expect("bytes can be encoded"),
-            cx,
-            &mut Notes::default(),
-        );
+        self.map.apply(command, cx, &mut Notes::default());
     }
 
-    fn publish(&mut self, command: &Command, index: u64) -> Outcome {
-        let value = command.encode();
+    pub(crate) fn publish(&mut self, turn: Turn, value: &[u8], index: u64) -> Outcome {
         let draft = Draft {
             id: None,
             schema: 0,
             key: Raw(&[]),
             note: Raw(&[]),
-            value: Raw(&value),
+            value: Raw(value),
         };
         let mut drafts = Vec::new();
         draft.encode(&mut drafts);
-        let turn = Turn {
-            session: command.key.into(),
-            number: index,
-            after: self.topic.version,
-        };
         let publish = topics::Command(Some(turn), Operation::Publish(drafts.into()));
         self.topic.apply(publish, index, &mut Vec::new())
+    }
+
+    /// Passes both states through their stored formats.
+    pub(crate) fn restored(&self) -> Self {
+        let mut saved = Vec::new();
+        self.map
+            .save(&mut saved)
+            .expect("a vector accepts all bytes");
+        Self {
+            map: Content::restore((self.empty_map)(), &mut &saved[..])
+                .expect("the map's snapshot is valid"),
+            topic: topics::State::decode(&self.topic.encode())
+                .expect("the topic's snapshot is valid"),
+            empty_map: self.empty_map,
+        }
     }
 }
 
 /// Saves and restores the states, as a snapshot does.
 impl Clone for States {
     fn clone(&self) -> Self {
-        let mut saved = Vec::new();
-        self.map
-            .save(&mut saved)
-            .expect("a vector accepts all bytes");
-        let restored = Self {
-            map: Content::restore(empty_map(), &mut &saved[..])
-                .expect("the map's snapshot is valid"),
-            topic: topics::State::decode(&self.topic.encode())
-                .expect("the topic's snapshot is valid"),
-        };
+        let restored = self.restored();
         assert_eq!(&restored, self, "a snapshot has changed a state");
         restored
     }

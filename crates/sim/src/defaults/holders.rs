@@ -54,6 +54,7 @@ struct Attempt {
     grants: u32,
 }
 
+#[derive(Default)]
 pub(super) struct Holders {
     replay: Replay<Lease>,
     attempts: BTreeMap<usize, Attempt>,
@@ -62,18 +63,6 @@ pub(super) struct Holders {
     acquisitions: usize,
     /// When the latest successful request for the lock was made.
     acquired_at: Nanos,
-}
-
-impl Default for Holders {
-    fn default() -> Self {
-        Self {
-            replay: Replay::new(Lease::default()),
-            attempts: BTreeMap::new(),
-            ticks: BTreeMap::new(),
-            acquisitions: 0,
-            acquired_at: 0,
-        }
-    }
 }
 
 impl Programs for Holders {

@@ -13,14 +13,14 @@ use {
         failure::Failure,
         finale,
         kept::registry::Registry,
-        lifecycle, mutants,
+        mutants,
         nemesis::Unsynced,
         node::Node,
         queue::{MILLI, Nanos, SECOND},
         rng::Rng,
         run::Options,
         trace::Trace,
-        world::{Habits, World},
+        world::{Habits, STOP_TIMEOUT, World},
     },
     holders::Holders,
     mosaik_protocol::consensus::Input,
@@ -38,8 +38,6 @@ pub(crate) const PLANTED: [&str; 3] = [
 const EVENTS: usize = 16;
 /// More events than this in 100 ms mean that members answer each other without end.
 const FLOOD: u64 = 3_000;
-/// How long a member may take to shut down.
-const STOP_TIMEOUT: Nanos = 2 * SECOND;
 
 /// What happened in a run without a violation.
 #[derive(Clone, Copy, Debug, Default)]
@@ -247,21 +245,14 @@ impl<P: Programs + Default> Run<P> {
     /// Plays the operator, whom a map needs if every side of a fork has lost a majority of voters in memory.
     fn recover_if_stalled(&mut self) -> Result<(), Failure> {
         let members = &self.world.nodes[self.site.members()];
-        let in_memory = members
-            .iter()
-            .find(|node| lifecycle::writes(node) && !node.durable);
+        let writers = members.iter().filter(|node| !node.is_observer());
+        let in_memory = writers.clone().any(|node| !node.durable);
         let is_forked = members
             .iter()
             .any(|node| node.lineage != members[0].lineage);
-        if in_memory.is_some()
-            && is_forked
-            && self.registry.is_none()
-            && members.iter().all(lifecycle::is_stalled)
+        if in_memory && is_forked && self.registry.is_none() && members.iter().all(Node::is_stalled)
         {
-            let voter = members
-                .iter()
-                .filter(|node| lifecycle::writes(node))
-                .max_by_key(|node| node.view.commit);
+            let voter = writers.max_by_key(|node| node.view.commit);
             let voter = voter.expect("a member writes").id;
             self.world.input(voter, Input::Recover)?;
         }

@@ -49,6 +49,7 @@ struct Submitted {
     lineage: Option<Lineage>,
 }
 
+#[derive(Default)]
 pub(super) struct Replay<S> {
     empty: S,
     pub(super) sides: BTreeMap<Lineage, Side<S>>,

@@ -4,18 +4,14 @@ use {
     crate::{
         failure::Failure,
         invariants::node_name,
-        lifecycle,
         node::Node,
         queue::{MILLI, Nanos, SECOND},
         rng::Rng,
-        setup::GROUP,
         world::World,
     },
     core::ops::Range,
     mosaik_protocol::{
-        consensus::{
-            Config, EntryBody, Horizon, Input, Keeping, Lineage, LogIndex, Preference, RoleName,
-        },
+        consensus::{EntryBody, Horizon, Input, Keeping, Lineage, LogIndex, Preference, RoleName},
         founding::{Bar, Subject, are_seeds_silent},
     },
     mosaik_state::collections::planted::planted,
@@ -95,12 +91,11 @@ impl Site {
             (rng.chance(400) && keepers == 0 && members > 2).then_some((first + 1) % members);
         let disks = 500 * rng.below(3) as u32;
         let nodes = (0..count).map(|id| {
-            let mut config = Config::new(GROUP, Node::key(id), 0, 0);
-            config.merge_fails_proposals = collection == Collection::Lock;
+            let mut node = Node::random(id, &mut rng);
+            node.config.merge_fails_proposals = collection == Collection::Lock;
             if id >= members || reader == Some(id) {
-                config.preference = Preference::Observer;
+                node.config.preference = Preference::Observer;
             }
-            let mut node = Node::new(id, config, rng.below(1 << 40));
             node.durable = id < keepers || rng.chance(disks);
             let shares_host = id >= keepers.max(2) && id < members && rng.chance(400);
             node.host = if shares_host { id % 2 } else { id };
@@ -134,7 +129,7 @@ impl Site {
                 node.config.preference = Preference::Observer;
             }
         }
-        let voters = nodes.iter().filter(|node| lifecycle::writes(node)).count();
+        let voters = nodes.iter().filter(|node| !node.is_observer()).count();
         for node in nodes.iter_mut().filter(|_| !has_founder) {
             node.config.min_voters = voters as u32 / 2 + 1;
         }
@@ -233,7 +228,7 @@ impl Site {
             };
             let (life, is_fresh) = (state.life, core.role() == RoleName::Fresh);
             self.is_noted[node] |= state.durable
-                && lifecycle::writes(state)
+                && !state.is_observer()
                 && !state.view.commit.is_zero()
                 && world.roles.is_empty();
             if self.drivers[node].life != life {

@@ -10,7 +10,6 @@ use {
         failure::Failure,
         history::OperationId,
         invariants::node_name,
-        lifecycle,
         queue::Nanos,
         rng::Rng,
         world::{Ended, World},
@@ -149,7 +148,7 @@ impl Writers {
                     write.since = world.now();
                 }
                 // A member without a vote resubmits nothing, and cannot tell whether the voters will.
-                let has_dropped = dropped > 0 || !lifecycle::writes(&world.nodes[node]);
+                let has_dropped = dropped > 0 || world.nodes[node].is_observer();
                 let has_reports = self.has_reports(from, commands.0);
                 let writer = self.processes.entry(node).or_default();
                 writer.notice = Some(match writer.notice {

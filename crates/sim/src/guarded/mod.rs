@@ -11,27 +11,21 @@ use {
     crate::{
         disk::{Disk, Image},
         failure::Failure,
-        finale,
-        invariants::node_name,
-        mutants,
+        finale, mutants,
         nemesis::Unsynced,
         node::{Node, Process},
         promises::Promises,
         queue::{MILLI, Nanos, SECOND},
         rng::Rng,
         run::Options,
-        setup::GROUP,
         trace::Trace,
-        world::{Habits, World},
+        world::{Habits, STOP_TIMEOUT, World},
     },
-    mosaik_protocol::consensus::Config,
     warden::Warden,
 };
 
 /// The number of processes that a run may start.
 const PROCESSES: usize = 48;
-/// How long a member may take to shut down. Matches the timeout used outside the simulator.
-const STOP_TIMEOUT: Nanos = 2 * SECOND;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Plot {
@@ -74,23 +68,18 @@ impl Run {
         let durable = plot == Plot::Outages || rng.chance(800);
         let min_voters = if rng.chance(150) { 2 } else { 1 };
         let nodes = (0..PROCESSES).map(|id| {
-            let mut config = Config::new(GROUP, Node::key(id), 0, 0);
-            config.guarded = true;
-            config.min_voters = min_voters;
-            let mut node = Node::new(id, config, rng.below(1 << 40));
+            let mut node = Node::random(id, &mut rng);
+            node.config.guarded = true;
+            node.config.min_voters = min_voters;
             node.durable = durable;
-            node.host = id;
             node.sync_time = Some(rng.between(MILLI, 20 * MILLI));
             node
         });
         let nodes = nodes.collect();
         let habits = Habits {
-            snapshot_every: rng.chance(400).then_some(8),
-            keep_entries: 4,
-            stalled_reads: 0,
             slow_clocks: 200,
             fast_clocks: 200,
-            ..Habits::default()
+            ..Habits::maybe_compacting(&mut rng, 400)
         };
         let mut unborn: Vec<_> = (0..PROCESSES).collect();
         rng.shuffle(&mut unborn);
@@ -221,8 +210,7 @@ impl Run {
                 return Ok(());
             }
         }
-        let describe = |id: usize| format!("{}: {:?}", node_name(id), self.world.nodes[id].view);
-        let views: Vec<_> = self.running().into_iter().map(describe).collect();
-        Err(self.world.failure(what, views.join("\n")))
+        let views = finale::describe_members(&self.world);
+        Err(self.world.failure(what, views))
     }
 }

@@ -9,7 +9,7 @@ use {
         nemesis::Fault,
         queue::{MILLI, Nanos, SECOND},
     },
-    mosaik_protocol::consensus::{Core, Input},
+    mosaik_protocol::consensus::Input,
     std::collections::BTreeSet,
 };
 
@@ -67,17 +67,12 @@ impl Run {
     }
 
     fn expect_stalls(&self) -> Result<(), Failure> {
-        let is_silent = |id: &usize| {
-            let core = self.world.nodes[*id].core.as_ref();
-            core.and_then(Core::stall).is_none()
+        let is_silent = |id: &usize| !self.world.nodes[*id].is_stalled();
+        let Some(id) = self.running().into_iter().find(is_silent) else {
+            return Ok(());
         };
-        self.running()
-            .into_iter()
-            .find(is_silent)
-            .map_or(Ok(()), |id| {
-                let what = "a member without a permit reports a stall";
-                Err(self.world.failure(what, node_name(id)))
-            })
+        let what = "a member without a permit reports a stall";
+        Err(self.world.failure(what, node_name(id)))
     }
 
     fn replace_one(&mut self) -> Result<(), Failure> {
@@ -106,8 +101,7 @@ impl Run {
     fn surround(&mut self, target: usize) -> Result<(), Failure> {
         let mut others = self.running();
         others.retain(|node| *node != target);
-        let sides = (0..PROCESSES).map(|node| usize::from(others.contains(&node)));
-        self.world.network.divide(&sides.collect::<Vec<_>>());
+        self.world.network.isolate(&others);
         let copies = others.iter().map(|node| self.start(self.disk_of(*node)));
         let copies: Vec<_> = copies.collect::<Result<_, _>>()?;
         self.pass(12 * SECOND)?;

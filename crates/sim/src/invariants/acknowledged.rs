@@ -12,11 +12,7 @@ pub fn missing(
     survivors: &BTreeSet<Lineage>,
     acknowledged: impl Iterator<Item = u64>,
 ) -> Vec<u64> {
-    let lines = survivors
-        .iter()
-        .filter_map(|survivor| chronicle.line(*survivor));
-    let held: HashSet<u64> = lines
-        .flat_map(|line| line.commands.iter().map(|(.., command)| command.tag))
-        .collect();
+    let logs = survivors.iter().map(|survivor| chronicle.tags(*survivor));
+    let held: HashSet<u64> = logs.flatten().copied().collect();
     acknowledged.filter(|tag| !held.contains(tag)).collect()
 }

@@ -26,16 +26,7 @@ impl Invariant for AppliedPrefix {
         let reached = self.reached.entry(subject.node).or_default();
         let lineage = subject.lineage;
         match fact {
-            Fact::Starts => {
-                let hard = &subject.durable.hard;
-                let snapshot = subject
-                    .durable
-                    .snapshot
-                    .as_ref()
-                    .filter(|s| s.lineage == hard.lineage);
-                let index = snapshot.map_or(LogIndex::ZERO, |snapshot| snapshot.meta.last.index);
-                *reached = (lineage, index);
-            }
+            Fact::Starts => *reached = (lineage, subject.durable.snapshot_index()),
             Fact::Begins => *reached = (Lineage::NONE, LogIndex::ZERO),
             Fact::Continues { .. } => reached.0 = lineage,
             Fact::Installs(index) => {

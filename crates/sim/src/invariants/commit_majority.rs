@@ -5,7 +5,10 @@
 
 use {
     super::{Fact, Invariant, Scene, Subject},
-    crate::{chronicle::memberships, disk::Image},
+    crate::{
+        chronicle::{memberships, written_membership},
+        disk::Image,
+    },
     mosaik_protocol::consensus::{Lineage, LogIndex, Membership, Position},
     std::collections::HashMap,
 };
@@ -16,11 +19,9 @@ pub(super) struct CommitMajority {
 }
 
 fn holds(image: &Image, lineage: Lineage, position: Position) -> bool {
-    let snapshot = image.snapshot.as_ref();
+    let snapshot = image.valid_snapshot();
     let covered = image.base.index > position.index
-        || snapshot.is_some_and(|snapshot| {
-            snapshot.lineage == lineage && snapshot.meta.last.index >= position.index
-        });
+        || snapshot.is_some_and(|snapshot| snapshot.meta.last.index >= position.index);
     let held = covered || image.term(position.index) == Some(position.term);
     image.hard.lineage == lineage && held
 }
@@ -79,8 +80,8 @@ impl Invariant for CommitMajority {
             let position = Position::new(term, subject.commit);
             // The leader may have changed the membership right after committing, in the same step.
             // So also accept a majority of the last membership that it wrote to disk.
-            let written = memberships(subject.written, LogIndex(u64::MAX));
-            let known = core::iter::once(subject.membership).chain(written.first().copied());
+            let known =
+                core::iter::once(subject.membership).chain(written_membership(subject.written));
             return check_quorum(subject, position, known, scene);
         }
         let Fact::Applies(applied) = fact else {

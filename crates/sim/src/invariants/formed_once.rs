@@ -8,7 +8,7 @@
 use {
     super::{Fact, Invariant, Scene, Subject},
     crate::chronicle::memberships,
-    mosaik_protocol::consensus::{Lineage, LogIndex, Preference},
+    mosaik_protocol::consensus::{Lineage, LogIndex},
     std::collections::BTreeSet,
 };
 
@@ -20,8 +20,7 @@ pub(super) struct FormedOnce {
 
 /// Returns whether `min_voters` is a majority of the non-observers and no disk has been lost.
 fn is_promised(subject: &Subject<'_>, scene: &Scene<'_>) -> bool {
-    let founders = scene.nodes.iter();
-    let founders = founders.filter(|node| node.config.preference != Preference::Observer);
+    let founders = scene.nodes.iter().filter(|node| !node.is_observer());
     let needed = scene.nodes[subject.node].config.min_voters as usize;
     2 * needed > founders.count() && scene.chronicle.graves.is_empty()
 }

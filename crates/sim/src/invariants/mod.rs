@@ -226,6 +226,11 @@ pub fn node_name(node: usize) -> char {
     char::from(b'a' + u8::try_from(node).expect("the node index fits in a byte"))
 }
 
+/// Returns the letters of `nodes` as one word.
+pub(crate) fn node_names(nodes: impl IntoIterator<Item = usize>) -> String {
+    nodes.into_iter().map(node_name).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use {

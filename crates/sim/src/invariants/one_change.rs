@@ -3,7 +3,7 @@
 
 use {
     super::{Fact, Scene, Stateless, Subject},
-    crate::chronicle::{membership_of, memberships},
+    crate::chronicle::{membership_of, written_membership},
     mosaik_protocol::consensus::{EntryBody, LogIndex, Write},
 };
 
@@ -27,9 +27,7 @@ fn see(subject: &Subject<'_>, fact: &Fact<'_>, _: &Scene<'_>) -> Result<(), Stri
         .filter(|entry| entry.index > subject.commit && membership_of(entry).is_some())
         .map(|entry| entry.index)
         .collect();
-    let mut in_force = memberships(subject.written, LogIndex(u64::MAX))
-        .first()
-        .map(|first| (*first).clone());
+    let mut in_force = written_membership(subject.written).cloned();
     for entry in entries.iter().filter(|entry| entry.term == subject.term) {
         let Ok(EntryBody::Membership(next)) = entry.decode() else {
             continue;

@@ -22,12 +22,7 @@ impl Invariant for Refused {
             Fact::Refuses { tag } => {
                 self.tags.insert(*tag);
                 let mut lines = scene.chronicle.lineages.values();
-                let applied = lines.any(|line| {
-                    line.commands
-                        .iter()
-                        .any(|(.., command)| command.tag == *tag)
-                });
-                if applied {
+                if lines.any(|line| line.tags.contains(tag)) {
                     Err(format!("refuses command {tag}, which is committed"))
                 } else {
                     Ok(())

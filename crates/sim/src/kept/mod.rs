@@ -9,20 +9,17 @@ pub(crate) mod registry;
 use {
     crate::{
         failure::Failure,
-        finale,
-        invariants::node_name,
-        mutants,
+        finale, mutants,
         node::Node,
         promises::Promises,
         queue::{MILLI, Nanos, SECOND},
         rng::Rng,
         run::Options,
-        setup::GROUP,
         trace::Trace,
         world::{Habits, World},
     },
     core::ops::Range,
-    mosaik_protocol::consensus::{Config, Keeping, Member},
+    mosaik_protocol::consensus::{Keeping, Member},
     oracle::Oracle,
     registry::Registry,
 };
@@ -52,20 +49,13 @@ impl Run {
     fn new(seed: u64, trace: Trace) -> Self {
         let mut rng = Rng::split(seed, "kept");
         let nodes = SERVERS.chain(CLIENTS).map(|id| {
-            let config = Config::new(GROUP, Node::key(id), 0, 0);
-            let mut node = Node::new(id, config, rng.below(1 << 40));
+            let mut node = Node::random(id, &mut rng);
             node.durable = SERVERS.contains(&id) || rng.chance(300);
-            node.host = id;
             node.sync_time = Some(rng.between(MILLI, 20 * MILLI));
             node
         });
         let nodes = nodes.collect();
-        let habits = Habits {
-            snapshot_every: rng.chance(400).then_some(8),
-            keep_entries: 4,
-            stalled_reads: 0,
-            ..Habits::default()
-        };
+        let habits = Habits::maybe_compacting(&mut rng, 400);
         let mut keepers = SERVERS.collect::<Vec<_>>();
         rng.shuffle(&mut keepers);
         keepers.truncate([1, 2, 3, 3, 3, 3, 4, 5][rng.below(8) as usize]);
@@ -117,10 +107,8 @@ impl Run {
         let until = self.world.now() + 90 * SECOND;
         while !holds(self) {
             if self.world.now() > until {
-                let view =
-                    |id: usize| format!("{}: {:?}", node_name(id), self.world.nodes[id].view);
-                let views: Vec<_> = self.running().into_iter().map(view).collect();
-                return Err(self.world.failure(what, views.join("\n")));
+                let views = finale::describe_members(&self.world);
+                return Err(self.world.failure(what, views));
             }
             self.step()?;
         }

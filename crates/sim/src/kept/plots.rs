@@ -185,8 +185,7 @@ impl Run {
     }
 
     fn isolate(&mut self, node: usize) {
-        let sides = SERVERS.chain(CLIENTS).map(|id| usize::from(id == node));
-        self.world.network.divide(&sides.collect::<Vec<_>>());
+        self.world.network.isolate(&[node]);
         self.world.refresh_links();
     }
 

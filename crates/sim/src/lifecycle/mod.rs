@@ -6,24 +6,19 @@
 
 mod oracle;
 
-pub(crate) use oracle::{is_stalled, writes};
-
 use {
     crate::{
         failure::Failure,
-        finale,
-        history::Call,
-        mutants,
+        finale, mutants,
         nemesis::{Fault, Unsynced},
         node::{Node, Process},
         queue::{MILLI, Nanos, SECOND},
         rng::Rng,
         run::Options,
-        setup::GROUP,
         trace::Trace,
-        world::{Habits, World},
+        world::{Habits, STOP_TIMEOUT, World},
     },
-    mosaik_protocol::consensus::{Config, Input, Preference},
+    mosaik_protocol::consensus::{Input, Preference},
     oracle::Oracle,
 };
 
@@ -31,8 +26,6 @@ use {
 const ROUNDS: usize = 8;
 /// The time allowed for the group to settle, which is enough for the slowest merge.
 const SETTLE: Nanos = 60 * SECOND;
-/// How long a member may take to shut down. Matches the timeout used outside the simulator.
-const STOP_TIMEOUT: Nanos = 2 * SECOND;
 
 struct History {
     world: World,
@@ -59,11 +52,11 @@ impl History {
         let (spread, disks) = (rng.chance(400), 500 * rng.below(3) as u32);
         // The last node simulates short-lived scripts, which start, write once and exit.
         let nodes = (0..=count).map(|id| {
-            let mut config = Config::new(GROUP, Node::key(id), 0, 0);
-            if id < count && rng.chance(300) {
-                config.preference = Preference::Observer;
+            let is_reader = id < count && rng.chance(300);
+            let mut node = Node::random(id, &mut rng);
+            if is_reader {
+                node.config.preference = Preference::Observer;
             }
-            let mut node = Node::new(id, config, rng.below(1 << 40));
             node.durable = id < count && rng.chance(disks);
             node.host = if spread { id } else { 0 };
             node.sync_time = Some(2 * MILLI);
@@ -71,11 +64,8 @@ impl History {
         });
         let nodes = nodes.collect();
         let habits = Habits {
-            snapshot_every: rng.chance(300).then_some(8),
-            keep_entries: 4,
-            stalled_reads: 0,
             pauses_lose_links: true,
-            ..Habits::default()
+            ..Habits::maybe_compacting(&mut rng, 300)
         };
         Self {
             world: World::new(seed, nodes, habits, trace),
@@ -96,17 +86,14 @@ impl History {
     }
 
     fn writers(&self) -> Vec<usize> {
-        let writers = self.world.nodes.iter().filter(|node| oracle::writes(node));
-        writers
-            .filter(|node| node.process == Process::Running)
-            .map(|node| node.id)
-            .collect()
+        self.world
+            .select(|node| !node.is_observer() && node.process == Process::Running)
     }
 
     /// Writes a new value, and returns whether it was acknowledged.
     fn write(&mut self, node: usize) -> Result<bool, Failure> {
         let value = self.world.number();
-        let operation = self.world.propose(node, &[(0, Call::Swap(value))], None)?[0];
+        let operation = self.world.swap(node, 0, value)?;
         while !self.world.nodes[node].waiting.is_empty() {
             self.pass(10 * MILLI)?;
         }
@@ -139,7 +126,7 @@ impl History {
     fn event(&mut self) -> Result<(), Failure> {
         let count = self.world.nodes.len();
         let node = self.rng.below(count as u64 - 1) as usize;
-        let can_restore = self.world.nodes[node].durable && oracle::writes(&self.world.nodes[node]);
+        let can_restore = self.world.nodes[node].durable && !self.world.nodes[node].is_observer();
         match (self.rng.below(12), self.world.nodes[node].process) {
             (0..=2, _) => self.script()?,
             (3, _) => drop(self.world.suffer(Fault::Heal)?),
@@ -230,7 +217,7 @@ impl History {
         self.pass(SETTLE)?;
         for node in self.writers() {
             self.discard_rivals()?;
-            if oracle::is_stalled(&self.world.nodes[node]) {
+            if self.world.nodes[node].is_stalled() {
                 self.world.input(node, Input::Recover)?;
                 self.pass(SETTLE)?;
             }

@@ -10,7 +10,7 @@ use {
         queue::{Nanos, SECOND},
         world::World,
     },
-    mosaik_protocol::consensus::{Event, Lineage, Preference},
+    mosaik_protocol::consensus::{Event, Lineage},
     std::collections::{BTreeMap, BTreeSet},
 };
 
@@ -32,6 +32,7 @@ struct User {
     silent_since: Option<Nanos>,
 }
 
+#[derive(Default)]
 pub(super) struct Oracle {
     users: Vec<User>,
     /// For each pair of running, connected nodes, the time at which they became connected.
@@ -47,28 +48,11 @@ pub(super) struct Oracle {
     apart_at: Option<Nanos>,
 }
 
-pub(crate) fn writes(node: &Node) -> bool {
-    node.config.preference != Preference::Observer
-}
-
-pub(crate) fn is_stalled(node: &Node) -> bool {
-    node.core
-        .as_ref()
-        .is_some_and(|core| core.stall().is_some())
-}
-
 /// The acknowledged writes among the first `count` commands of a lineage, in order.
 fn content(world: &World, lineage: Lineage, count: u64) -> Vec<u64> {
-    let commands = world
-        .chronicle
-        .line(lineage)
-        .into_iter()
-        .flat_map(|line| &line.commands);
-    let tags = commands
-        .take(count as usize)
-        .map(|(.., command)| command.tag);
-    tags.filter(|tag| world.acknowledged.contains_key(tag))
-        .collect()
+    let tags = world.chronicle.tags(lineage).iter().take(count as usize);
+    let acknowledged = tags.filter(|tag| world.acknowledged.contains_key(tag));
+    acknowledged.copied().collect()
 }
 
 fn state(world: &World, node: &Node) -> Vec<u64> {
@@ -78,7 +62,7 @@ fn state(world: &World, node: &Node) -> Vec<u64> {
 /// Checks that a node that cannot write has reported a valid reason (H4 in `docs/guarantees.md`).
 pub(super) fn explain_refusal(world: &World, node: usize) -> Result<(), Failure> {
     let name = node_name(node);
-    if !is_stalled(&world.nodes[node]) {
+    if !world.nodes[node].is_stalled() {
         return Err(world.failure(
             "H4: a refused writer is told why",
             format!("{name} reports no stall"),
@@ -103,12 +87,7 @@ impl Oracle {
     pub(super) fn new(nodes: usize) -> Self {
         Self {
             users: vec![User::default(); nodes],
-            together: BTreeMap::new(),
-            pasts: BTreeMap::new(),
-            owed: BTreeMap::new(),
-            complete: BTreeSet::new(),
-            restores: BTreeMap::new(),
-            apart_at: None,
+            ..Self::default()
         }
     }
 
@@ -179,7 +158,7 @@ impl Oracle {
             let leader = Node::of_key(leader.peer);
             leader == node.id || self.together.contains_key(&(node.id, leader))
         });
-        if !runs || is_led || is_stalled(node) || node.view.lineage.is_none() {
+        if !runs || is_led || node.is_stalled() || node.view.lineage.is_none() {
             user.silent_since = None;
         } else if now - *user.silent_since.get_or_insert(now) > 10 * SECOND {
             let facts = format!("{} has no leader and reports no stall", node_name(node.id));
@@ -315,7 +294,7 @@ impl Oracle {
             let user = &mut self.users[node.id];
             // Skip a stalled node. It may appear to have lost writes, because it cannot reapply its
             // log until it has a leader.
-            if is_stalled(node) {
+            if node.is_stalled() {
                 continue;
             }
             if let Some(lost) = user

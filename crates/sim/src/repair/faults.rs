@@ -7,13 +7,12 @@ use {
     },
     crate::{
         finale,
-        invariants::node_name,
+        invariants::{node_name, node_names},
         nemesis::Unsynced,
         network::{Network, Weather},
         queue::{MILLI, Nanos, SECOND},
     },
     mosaik_state::cluster::{registry::Command, roster::Amendment},
-    std::collections::{BTreeMap, BTreeSet},
 };
 
 const HANDOVER_TIMEOUT: Nanos = 20 * SECOND;
@@ -35,17 +34,10 @@ impl Run {
         self.servers.push(Server {
             kind,
             disk_bytes: self.disk_bytes,
-            item_bytes: 0,
-            copies: BTreeSet::new(),
-            stored: BTreeMap::new(),
-            location: String::new(),
-            tag: None,
             copy_time: self.rng.between(MILLI, slowest * SECOND),
             is_pinned: id >= self.copies,
             is_blank: true,
-            is_destroyed: false,
-            hung_at: None,
-            process: None,
+            ..Server::default()
         });
         self.start(id).map(|()| id)
     }
@@ -164,16 +156,8 @@ impl Run {
     }
 
     pub(super) fn isolate(&mut self, side: &[usize]) {
-        self.tell(|| {
-            format!(
-                "{} ARE CUT OFF",
-                side.iter().copied().map(node_name).collect::<String>()
-            )
-        });
-        let sides: Vec<_> = (0..MACHINES)
-            .map(|id| usize::from(side.contains(&id)))
-            .collect();
-        self.change_network(|network| network.divide(&sides));
+        self.tell(|| format!("{} ARE CUT OFF", node_names(side.iter().copied())));
+        self.change_network(|network| network.isolate(side));
     }
 
     /// Ends the faults of the network and the disks.

@@ -18,18 +18,18 @@ use {
     crate::{
         failure::Failure,
         finale,
-        invariants::node_name,
+        invariants::{node_name, node_names},
         mutants,
         node::Node,
         promises::Promises,
         queue::{MILLI, Nanos, SECOND},
         rng::Rng,
-        run::Options,
-        setup::GROUP,
+        run::{Options, Runner},
         trace::Trace,
         world::{Habits, World},
     },
-    mosaik_protocol::consensus::{Config, MergePolicy},
+    mosaik_protocol::consensus::MergePolicy,
+    mosaik_state::cluster::registry::State,
     oracle::Oracle,
     registry::Proposal,
     server::{DISK, Server},
@@ -98,34 +98,28 @@ pub(crate) fn planted_faults() -> impl Iterator<Item = &'static str> {
     plots.flat_map(|plot| plot.finds).copied()
 }
 
-/// Returns the flag that replays the plot which finds `fault`, and its seeds.
-pub(crate) fn seeds_against(fault: &str) -> Option<(&'static str, impl Iterator<Item = u64>)> {
-    [("repair", &plots::ALL[..]), ("placement", placement::PLOTS)]
-        .into_iter()
-        .find_map(|(flag, plots)| {
-            let first = plots.iter().position(|plot| plot.finds.contains(&fault))?;
-            Some((flag, (first as u64..).step_by(plots.len())))
-        })
+/// Returns the flag that replays the plot which finds `fault`, the function that runs it, and its seeds.
+pub(crate) fn seeds_against(
+    fault: &str,
+) -> Option<(&'static str, Runner, impl Iterator<Item = u64>)> {
+    let find = |flag, runner: Runner, plots: &[plots::Plot]| {
+        let first = plots.iter().position(|plot| plot.finds.contains(&fault))?;
+        Some((flag, runner, (first as u64..).step_by(plots.len())))
+    };
+    find("repair", run, &plots::ALL).or_else(|| find("placement", placement::run, placement::PLOTS))
 }
 
 fn group(index: usize, rng: &mut Rng, trace: Trace) -> World {
     let nodes = (0..MACHINES).map(|id| {
-        let mut config = Config::new(GROUP, Node::key(id), 0, 0);
+        let mut node = Node::random(id, rng);
         if index == REGISTRY {
-            config.merge = MergePolicy::Refuse;
+            node.config.merge = MergePolicy::Refuse;
         }
-        let mut node = Node::new(id, config, rng.below(1 << 40));
-        node.host = id;
         node.sync_time = Some(rng.between(MILLI, 40 * MILLI));
         node
     });
     let nodes = nodes.collect();
-    let habits = Habits {
-        snapshot_every: rng.chance(400).then_some(8),
-        keep_entries: 4,
-        stalled_reads: 0,
-        ..Habits::default()
-    };
+    let habits = Habits::maybe_compacting(rng, 400);
     // A world with an odd seed leaves out the collections' states, which are slow.
     World::new(rng.bits() | 1, nodes, habits, trace)
 }
@@ -159,6 +153,11 @@ impl Run {
         self.groups[REGISTRY].now()
     }
 
+    /// Returns the registry with every committed command.
+    const fn registry(&self) -> &State {
+        &self.oracle.steps.state
+    }
+
     fn wall_clock(&self) -> u64 {
         Self::wall_clock_at(self.now())
     }
@@ -176,11 +175,10 @@ impl Run {
         if holds {
             return Ok(());
         }
-        let names = |servers: Vec<usize>| servers.into_iter().map(node_name).collect::<String>();
-        let voters = GROUPS.map(|group| names(self.voters(group).collect()));
+        let voters = GROUPS.map(|group| node_names(self.voters(group)));
         let mut facts = vec![format!(
             "{} are listed, and the voters are {voters:?}",
-            names(self.listed())
+            node_names(self.listed())
         )];
         facts.extend(self.running().map(|id| {
             format!(

@@ -75,7 +75,7 @@ fn margin(membership: &Membership, lives: impl Fn(&Member) -> bool) -> usize {
 
 impl Run {
     pub(super) fn listed(&self) -> Vec<usize> {
-        self.oracle.steps.state.keepers.iter().map(index).collect()
+        self.registry().keepers.iter().map(index).collect()
     }
 
     pub(super) fn voters(&self, group: usize) -> impl Iterator<Item = usize> {
@@ -91,7 +91,7 @@ impl Run {
 
     /// Returns whether exactly the listed servers vote in `group`.
     pub(super) fn has_moved(&self, group: usize) -> bool {
-        let listed = &self.oracle.steps.state.keepers;
+        let listed = &self.registry().keepers;
         self.voters(group).count() == self.copies
             && self
                 .voters(group)
@@ -169,10 +169,7 @@ impl Run {
                 .or_insert(now);
         }
         let log = &self.oracle.logs[group];
-        let entries = world
-            .chronicle
-            .line(log.lineage)
-            .map_or(&[][..], |line| &line.entries);
+        let entries = world.chronicle.entries(log.lineage);
         let mut latest = None;
         for committed in &entries[log.entries..] {
             let Some(next) = membership_of(&committed.entry) else {
@@ -270,12 +267,7 @@ impl Run {
         self.expect(
             "R7: every group returns to its full number of copies",
             |run| {
-                let stays = |id: usize| {
-                    run.runs(id)
-                        && run.process(id).is_ready
-                        && !run.is_leaving(id)
-                        && !run.is_failing(id)
-                };
+                let stays = |id: usize| run.stays(id) && run.process(id).is_ready;
                 run.now() > since
                     && GROUPS.into_iter().all(|group| {
                         run.oracle.logs[group].whole_at == run.now() && run.has_moved(group)

@@ -3,7 +3,7 @@
 use {
     super::{
         Checked, REGISTRY, Run,
-        server::{Kind, digest},
+        server::{Kind, digest, group_id, servers_of},
     },
     crate::{
         invariants::node_name,
@@ -135,13 +135,7 @@ impl Run {
             take(&mut self.process_mut(id).planning),
         );
         let (process, node) = (self.process(id), &self.groups[REGISTRY].nodes[id]);
-        let voters: Vec<_> = node
-            .view
-            .membership
-            .voters()
-            .iter()
-            .map(|voter| Digest::from_bytes(voter.peer.0))
-            .collect();
+        let voters = servers_of(node.view.membership.voters());
         let view = self.view(id, &voters, &round.reports);
         planning.timers.observe(
             &view,
@@ -158,10 +152,11 @@ impl Run {
             && process.signalled_at.is_none()
             && process.surveyed.iter().all(|group| group.is_online)
             && view.check_first_readiness(&local).is_ok();
+        let new_log = group_id(self.groups.len());
         let placing = inventory
             .as_ref()
             .filter(|_| !matches!(decision, Decision::Take(..)))
-            .map(|inventory| self.place(&view, &planning.timers, inventory));
+            .map(|inventory| view.place(&planning.timers, inventory, Some(new_log)));
         let leading = placing
             .as_ref()
             .map_or(&decision, |placing| &placing.decision);

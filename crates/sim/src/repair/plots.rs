@@ -275,12 +275,12 @@ impl Run {
         self.destroy(old);
         self.expect_repair()?;
         self.expect("a server that is gone is forgotten", |run| {
-            !run.oracle.steps.state.is_enrolled(&digest(old))
+            !run.registry().is_enrolled(&digest(old))
         })?;
-        let steps = self.oracle.steps.state.roster.steps.clone();
+        let steps = self.registry().roster.steps.clone();
         self.pass(self.replace_after)?;
         self.require(
-            steps == self.oracle.steps.state.roster.steps,
+            steps == self.registry().roster.steps,
             "R9: a healthy cluster takes no steps",
         )
     }
@@ -353,9 +353,7 @@ impl Run {
         }
         self.pass(10 * SECOND)?;
         self.heal();
-        self.expect("a spare becomes ready", |run| {
-            run.running().all(|id| run.process(id).is_ready)
-        })?;
+        self.expect("a spare becomes ready", Self::are_all_ready)?;
         self.expect_repair()
     }
 
@@ -552,9 +550,7 @@ impl Run {
         for _ in 0..self.copies {
             self.add(Kind::Sound)?;
         }
-        self.expect("a spare becomes ready", |run| {
-            run.running().all(|id| run.process(id).is_ready)
-        })?;
+        self.expect("a spare becomes ready", Self::are_all_ready)?;
         self.stop_for_good(&self.listed())?;
         self.expect_repair()
     }
@@ -621,9 +617,7 @@ impl Run {
         self.servers[servers[0]].kind = Kind::Keeper;
         self.start(servers[0])?;
         self.expect("a role is recorded", |run| {
-            !run.oracle
-                .steps
-                .state
+            !run.registry()
                 .roster
                 .copies
                 .contains_key(&digest(servers[0]))
@@ -667,10 +661,7 @@ impl Run {
     /// After a recovery, the lost servers follow its registry, but are a stale majority of the topic. The survivor goes missing.
     fn stale_group(&mut self) -> Checked {
         let (lost, survivor) = self.recover_from_outage()?;
-        let sides: Vec<_> = (0..MACHINES)
-            .map(|id| usize::from(id == survivor))
-            .collect();
-        self.groups[TOPIC].network.divide(&sides);
+        self.groups[TOPIC].network.isolate(&[survivor]);
         for id in lost {
             self.start(id)?;
             self.expect("a lost server follows the recovered registry", |run| {
@@ -712,12 +703,7 @@ impl Run {
 
     fn recover(&mut self, id: usize) -> Checked {
         self.expect("a group reports its stall", |run| {
-            run.groups.iter().all(|group| {
-                group.nodes[id]
-                    .core
-                    .as_ref()
-                    .is_some_and(|core| core.stall().is_some())
-            })
+            run.groups.iter().all(|group| group.nodes[id].is_stalled())
         })?;
         // The operator gives up the writes that the survivor lacks.
         self.oracle.is_recovering = true;
@@ -726,7 +712,7 @@ impl Run {
             .iter_mut()
             .try_for_each(|group| group.input(id, Input::Recover))?;
         self.expect("recoveries are recorded", |run| {
-            run.oracle.steps.state.directory.recoveries.len() == 2
+            run.registry().directory.recoveries.len() == 2
         })?;
         self.oracle.is_recovering = false;
         self.expect_write(TOPIC, |run, id| run.write(TOPIC, id))
@@ -742,6 +728,10 @@ impl Run {
                 hold: false,
             });
         }
+    }
+
+    pub(super) fn are_all_ready(&self) -> bool {
+        self.running().all(|id| self.process(id).is_ready)
     }
 
     pub(super) fn shuffled(&mut self) -> Vec<usize> {
@@ -764,15 +754,8 @@ impl Run {
         for &id in servers {
             self.signal(id);
         }
-        let ended = |run: &Self| {
-            servers
-                .iter()
-                .copied()
-                .find(|id| !run.runs(*id) && !run.servers[*id].is_destroyed)
-        };
         for _ in servers {
-            self.expect("a stopping server ends", |run| ended(run).is_some())?;
-            let id = ended(self).expect("a process has ended");
+            let id = self.expect_end(servers)?;
             self.require(
                 !self.votes(id),
                 "R8: a stopping server first hands its votes to a ready spare",
@@ -780,6 +763,16 @@ impl Run {
             self.destroy(id);
         }
         Ok(())
+    }
+
+    /// Waits until the process of one of `servers` has ended, and returns that server. Destroyed ones do not count.
+    pub(super) fn expect_end(&mut self, servers: &[usize]) -> Checked<usize> {
+        let ended = |run: &Self| {
+            let has_ended = |id: &usize| !run.runs(*id) && !run.servers[*id].is_destroyed;
+            servers.iter().copied().find(has_ended)
+        };
+        self.expect("a stopping server ends", |run| ended(run).is_some())?;
+        Ok(ended(self).expect("a process has ended"))
     }
 
     fn expect_no_step(&mut self, time: Nanos, what: &'static str) -> Checked {

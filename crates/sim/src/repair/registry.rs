@@ -3,7 +3,7 @@
 use {
     super::{
         Checked, GROUPS, PROGRAM, REGISTRY, Run, TOPIC,
-        server::{Kind, Process, digest, group_id, index},
+        server::{Kind, Process, digest, group_id, index, lineage_id},
     },
     crate::{
         invariants::node_name,
@@ -57,18 +57,8 @@ impl Replica {
         }
     }
 
-    fn epoch_id(&self) -> u64 {
-        u64::from_le_bytes(
-            *self
-                .lineage
-                .0
-                .first_chunk()
-                .expect("a lineage has 32 bytes"),
-        )
-    }
-
     pub(super) fn has_begun(&self) -> bool {
-        self.state.has_begun() && self.state.directory.epoch.id == self.epoch_id()
+        self.state.has_begun() && self.state.directory.epoch.id == lineage_id(self.lineage)
     }
 
     pub(super) fn is_disputed(&self) -> bool {
@@ -150,21 +140,13 @@ impl Run {
             replica.lags_until = now + self.rng.below(SECOND);
             return;
         }
-        let log = group
-            .chronicle
-            .line(node.lineage)
-            .map_or(&[][..], |line| &line.commands);
-        for (.., logged) in &log[replica.applied..committed] {
+        for tag in &group.chronicle.tags(node.lineage)[replica.applied..committed] {
             let Proposal {
                 command,
                 wall_clock,
-            } = &self.proposals[&logged.tag];
+            } = &self.proposals[tag];
             replica.state.apply(command.clone(), *wall_clock);
-            if replica
-                .pending
-                .take_if(|(tag, _)| *tag == logged.tag)
-                .is_some()
-            {
+            if replica.pending.take_if(|(own, _)| own == tag).is_some() {
                 replica.is_current |= matches!(command, Command::Enrol { .. });
             }
         }
@@ -246,7 +228,7 @@ impl Run {
         let role = (self.servers[id].kind != Kind::Keeper).then_some(of);
         if !replica.has_begun() {
             Some(Command::Begin {
-                id: replica.epoch_id(),
+                id: lineage_id(replica.lineage),
                 after: 0,
                 founded_at: 1,
             })

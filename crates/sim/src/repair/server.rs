@@ -7,6 +7,7 @@ use {
     },
     crate::{node::Node, queue::Nanos},
     mosaik_primitives::Digest,
+    mosaik_protocol::consensus::{Lineage, Member},
     std::collections::{BTreeMap, BTreeSet},
 };
 
@@ -14,8 +15,9 @@ use {
 pub(super) const DISK: u64 = 1 << 26;
 
 /// How a server was started. Only a `Sound` one may replace another.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Kind {
+    #[default]
     Sound,
     /// Has the role `keeper:N`.
     Keeper,
@@ -36,6 +38,7 @@ impl Kind {
     }
 }
 
+#[derive(Default)]
 pub(super) struct Server {
     pub(super) kind: Kind,
     pub(super) disk_bytes: u64,
@@ -84,6 +87,17 @@ pub(super) struct Process {
 
 pub(super) fn digest(id: usize) -> Digest {
     Digest::from_bytes(Node::key(id).0)
+}
+
+/// Returns the servers on which `members` run.
+pub(super) fn servers_of(members: &[Member]) -> Vec<Digest> {
+    let server = |member: &Member| Digest::from_bytes(member.peer.0);
+    members.iter().map(server).collect()
+}
+
+/// Returns the number by which servers name a lineage.
+pub(super) fn lineage_id(lineage: Lineage) -> u64 {
+    u64::from_le_bytes(*lineage.0.first_chunk().expect("a lineage has 32 bytes"))
 }
 
 pub(super) fn index(server: &Digest) -> usize {

@@ -47,9 +47,15 @@ struct Past {
     troubled_for: Nanos,
 }
 
+/// Returns the reason of the step that `after` has logged since `before`, if any.
+pub(super) fn new_reason<'a>(before: &State, after: &'a State) -> Option<&'a str> {
+    let latest = after.roster.steps.back()?;
+    (Some(latest) != before.roster.steps.back()).then_some(&latest.1)
+}
+
 impl Run {
     pub(super) fn is_leaving(&self, id: usize) -> bool {
-        self.oracle.steps.state.roster.retired.contains(&digest(id))
+        self.registry().roster.retired.contains(&digest(id))
             || self.runs(id) && self.process(id).signalled_at.is_some()
     }
 
@@ -188,16 +194,9 @@ impl Run {
         if steps.lineage != lineage {
             (steps.lineage, steps.applied, steps.state) = (lineage, 0, State::default());
         }
-        let log = self.groups[REGISTRY]
-            .chronicle
-            .line(lineage)
-            .map_or(&[][..], |line| &line.commands);
-        let news = &log[core::mem::replace(&mut steps.applied, log.len())..];
-        for tag in news
-            .iter()
-            .map(|(.., logged)| logged.tag)
-            .collect::<Vec<_>>()
-        {
+        let log = self.groups[REGISTRY].chronicle.tags(lineage);
+        let news = log[core::mem::replace(&mut steps.applied, log.len())..].to_vec();
+        for tag in news {
             let Proposal {
                 command,
                 wall_clock,
@@ -231,7 +230,7 @@ impl Run {
     }
 
     fn judge_commit(&self, before: &State, wall_clock: u64) -> Checked {
-        let (after, roster) = (&self.oracle.steps.state, &before.roster);
+        let (after, roster) = (self.registry(), &before.roster);
         self.require(
             roster.paused_until <= wall_clock,
             "a paused planner takes no step",
@@ -243,15 +242,11 @@ impl Run {
             "R8: nothing is removed without a replacement",
         )?;
         let standing = |state: &State, id| (state.keepers.contains(&id), state.is_enrolled(&id));
-        let logged = after
-            .roster
-            .steps
-            .back()
-            .filter(|latest| Some(*latest) != roster.steps.back());
+        let logged = new_reason(before, after);
         for id in servers.filter(|id| standing(before, *id) != standing(after, *id)) {
             let name = format!("server-{}", node_name(index(&id)));
             self.require(
-                logged.is_some_and(|(_, reason)| reason.contains(&name)),
+                logged.is_some_and(|reason| reason.contains(&name)),
                 "R9: each step is logged with its reason",
             )?;
             self.require(

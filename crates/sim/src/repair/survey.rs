@@ -3,7 +3,7 @@
 use {
     super::{
         GROUPS, PROGRAM, Run, TOPIC,
-        server::{Kind, digest, group_id},
+        server::{Kind, digest, group_id, servers_of},
     },
     crate::{
         node::Node,
@@ -87,13 +87,6 @@ impl Run {
         let live = voters.iter().filter(|voter| {
             **voter == status.me || self.groups[group].links.is_up(id, Node::of_key(voter.peer))
         });
-        let servers = |members: &[Member]| {
-            Vec::from_iter(
-                members
-                    .iter()
-                    .map(|member| Digest::from_bytes(member.peer.0)),
-            )
-        };
         let member = Sighting {
             has_history,
             waits_for_client: false,
@@ -101,7 +94,7 @@ impl Run {
             is_changing_leader: false,
             has_recovery,
             has_items: (group != TOPIC || self.has_items(id)) && self.has_objects(id, group),
-            voters: servers(voters),
+            voters: servers_of(voters),
             is_voter: voters.contains(&status.me),
             is_changing_voters: status.membership.replacement().is_some()
                 || status.membership_index > status.commit,
@@ -111,7 +104,7 @@ impl Run {
                 can_lose: status.strength.map(|strength| strength.spare),
                 has_stuck_voter: !core.stuck_voters().is_empty(),
             }),
-            stall: core.stall().map(|stall| servers(&stall.missing)),
+            stall: core.stall().map(|stall| servers_of(&stall.missing)),
         };
         let started_at = Self::wall_clock_at(self.process(id).started_at);
         let record = Record::of(state, &group_id(group), started_at, self.wall_clock());

@@ -2,15 +2,16 @@
 
 use {
     super::{CLUSTER, World},
+    crate::states::States,
     mosaik_primitives::Digest,
     mosaik_state::{
         cluster::{Epoch, Generation, Stamp},
         collections::{
-            Cx, Integer, KeyHasher, Keyed, KeyedOperation, MapKind, Notes, Raw,
+            Integer, KeyHasher, Keyed, KeyedOperation, MapKind, Raw,
             sessions::{END, Tag},
-            snapshot::{self, Content},
+            snapshot,
         },
-        topics::{self, Draft, Operation, Outcome, Settings, Turn},
+        topics::{Settings, Turn},
     },
     std::collections::BTreeSet,
 };
@@ -24,8 +25,7 @@ pub(super) enum Entry {
 }
 
 pub(super) struct Replica {
-    pub(super) map: Content<Keyed<MapKind>>,
-    pub(super) topic: topics::State,
+    pub(super) states: States,
     applied: usize,
 }
 
@@ -35,18 +35,8 @@ fn empty_map() -> Keyed<MapKind> {
 
 impl Default for Replica {
     fn default() -> Self {
-        let mut topic = topics::State::default();
-        let create = Operation::Create {
-            declared: Settings::default(),
-            checked: None,
-        };
-        assert_eq!(
-            topic.apply(topics::Command(None, create), 0, &mut Vec::new()),
-            Outcome::Done
-        );
         Self {
-            map: Content::new(empty_map()),
-            topic,
+            states: States::with(empty_map, Settings::default()),
             applied: 0,
         }
     }
@@ -54,11 +44,8 @@ impl Default for Replica {
 
 impl Replica {
     fn apply_to_map(&mut self, command: &[u8]) {
-        let cx = Cx {
-            index: self.map.version + 1,
-            ..Cx::default()
-        };
-        self.map.apply(command, cx, &mut Notes::default());
+        self.states
+            .apply_to_map(command, self.states.map.version + 1);
     }
 
     /// Returns the number of the write, if the content has changed.
@@ -67,7 +54,7 @@ impl Replica {
         match entry {
             Entry::Add(write, tag) => {
                 let key = &write.to_le_bytes();
-                let value = |replica: &Self| Some(replica.map.state.table.get(key)?.value()[0]);
+                let value = |states: &States| Some(states.map.state.table.get(key)?.value()[0]);
                 let add = KeyedOperation::Add {
                     key: Raw(key),
                     delta: 1,
@@ -79,50 +66,20 @@ impl Replica {
                 let command = snapshot::Command::Operate(0, add);
                 let bytes =
                     tag.map_or_else(|| snapshot::encode(&command), |tag| tag.encode(&command));
-                let before = value(self);
+                let before = value(&self.states);
                 self.apply_to_map(&bytes.expect("numbers can be encoded"));
-                (value(self) != before).then_some(write)
+                (value(&self.states) != before).then_some(write)
             }
             Entry::Publish(write, turn) => {
-                let mut drafts = Vec::new();
-                Draft {
-                    id: None,
-                    schema: 0,
-                    key: Raw(&[]),
-                    note: Raw(&[]),
-                    value: Raw(&write.to_le_bytes()),
-                }
-                .encode(&mut drafts);
-                let before = self.topic.end.offset;
-                self.topic.apply(
-                    topics::Command(Some(turn), Operation::Publish(drafts.into())),
-                    0,
-                    &mut Vec::new(),
-                );
-                (self.topic.end.offset != before).then_some(write)
+                let before = self.states.topic.end.offset;
+                self.states.publish(turn, &write.to_le_bytes(), 0);
+                (self.states.topic.end.offset != before).then_some(write)
             }
             Entry::EndSessions => {
                 self.apply_to_map(END);
                 None
             }
         }
-    }
-
-    /// Passes both states through their stored formats.
-    pub(super) fn restart(&mut self) {
-        let mut saved = Vec::new();
-        self.map
-            .save(&mut saved)
-            .expect("a vector accepts all bytes");
-        self.map =
-            Content::restore(empty_map(), &mut &saved[..]).expect("the map's snapshot is valid");
-        self.topic =
-            topics::State::decode(&self.topic.encode()).expect("the topic's snapshot is valid");
-    }
-
-    pub(super) fn agrees_with(&self, other: &Self) -> bool {
-        self.map.digest().ok() == other.map.digest().ok()
-            && self.topic.encode() == other.topic.encode()
     }
 }
 

@@ -109,7 +109,7 @@ impl World {
                 let server = &mut self.servers[server];
                 server.is_down = false;
                 server.restarts += 1;
-                server.replica.restart();
+                server.replica.states = server.replica.states.restored();
             }
             Fault::Partition(_) | Fault::LostMajority => self
                 .servers
@@ -147,7 +147,7 @@ impl World {
 
     fn write_in_new_sessions(&mut self) {
         let session = self.rng.bits();
-        let truth = &self.data[self.current()].truth;
+        let truth = &self.data[self.current()].truth.states;
         let turn = Turn {
             session: session.into(),
             number: 1,

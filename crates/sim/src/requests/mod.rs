@@ -137,9 +137,8 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Result<usize, Failure>
         sim.with(|world| {
             for server in 0..SERVERS {
                 world.catch_up(server);
-                let agrees = world.servers[server]
-                    .replica
-                    .agrees_with(&world.data[world.current()].truth);
+                let truth = &world.data[world.current()].truth;
+                let agrees = world.servers[server].replica.states == truth.states;
                 world.require(agrees, "all replicas have the same state");
             }
             world.failure.take().map_or(Ok(world.acknowledged), Err)

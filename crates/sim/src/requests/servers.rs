@@ -204,7 +204,7 @@ impl World {
         let has_effect = self.commit(entry);
         self.note(|| format!("committed {entry:?}, with effect: {has_effect}"));
         self.catch_up(server);
-        let replica = &self.servers[server].replica;
+        let replica = &self.servers[server].replica.states;
         let is_known = match entry {
             Entry::Add(_, Some(tag)) => match replica.map.recall(&tag) {
                 Recall::Known(_, effect) => {
@@ -221,9 +221,7 @@ impl World {
             ),
             Entry::Add(_, None) | Entry::EndSessions => true,
         };
-        is_known
-            .then_some(())
-            .ok_or_else(|| Refusal::offline("the session is forgotten"))
+        is_known.ok_or_else(|| Refusal::offline("the session is forgotten"))
     }
 
     fn offers_sessions(&self) -> bool {
@@ -266,9 +264,7 @@ impl request::Request for Incoming {
                 .grants
                 .allows(&service(self.call.client), need, &Target::topic("orders"))
         });
-        is_granted
-            .then_some(())
-            .ok_or_else(|| Refusal::new(Kind::Denied, "no grant", ""))
+        is_granted.ok_or_else(|| Refusal::new(Kind::Denied, "no grant", ""))
     }
 
     async fn check_tickets(&mut self) -> Result<(), Refusal> {
@@ -301,7 +297,7 @@ impl request::Request for Incoming {
         }
         Ok(self.sim.with(|world| {
             world.catch_up(self.server);
-            let replica = &world.servers[self.server].replica;
+            let replica = &world.servers[self.server].replica.states;
             Answer {
                 map_version: world.offers_sessions().then_some(replica.map.version),
                 topic_version: replica.topic.version,

@@ -10,7 +10,7 @@ use {
     crate::{
         failure::Failure,
         finale,
-        history::{Call, OperationId, Reply},
+        history::{OperationId, Reply},
         mutants,
         nemesis::{Fault, Unsynced},
         node::Node,
@@ -34,13 +34,11 @@ pub(super) struct Stage {
     pub(super) world: World,
     /// The operation that a script refers to as "the write" or "the read".
     pub(super) asked: Option<OperationId>,
-    pub(super) ended: Vec<(OperationId, Ended)>,
     pub(super) remembered: u64,
     pub(super) divided: bool,
     /// Each node's member id at the time of the scenario sentence "runs twice". The assertion
     /// "has kept its place" later compares the current ids with these.
     pub(super) lives: Vec<Member>,
-    policy: MergePolicy,
     end_here: bool,
 }
 
@@ -49,18 +47,16 @@ type Action = (&'static str, fn(&mut Stage, &Holes) -> Result<(), Failure>);
 /// A sentence that configures the world before its nodes start.
 type Premise = (&'static str, fn(&mut World, &Holes));
 
+fn configs(world: &mut World) -> impl Iterator<Item = &mut Config> {
+    world.nodes.iter_mut().map(|node| &mut node.config)
+}
+
 const PREMISES: &[Premise] = &[
     ("at most {number} vote", |world, holes| {
-        world
-            .nodes
-            .iter_mut()
-            .for_each(|node| node.config.max_voters = holes.numbers[0] as u32);
+        configs(world).for_each(|config| config.max_voters = holes.numbers[0] as u32);
     }),
     ("at least {number} found", |world, holes| {
-        world
-            .nodes
-            .iter_mut()
-            .for_each(|node| node.config.min_voters = holes.numbers[0] as u32);
+        configs(world).for_each(|config| config.min_voters = holes.numbers[0] as u32);
     }),
     ("{nodes} only read|reads", |world, holes| {
         for node in &holes.nodes[0] {
@@ -74,23 +70,14 @@ const PREMISES: &[Premise] = &[
     }),
     ("appends carry {number} bytes", |world, holes| {
         let bytes = holes.numbers[0] as usize;
-        world
-            .nodes
-            .iter_mut()
-            .for_each(|node| node.config.append_bytes = bytes);
+        configs(world).for_each(|config| config.append_bytes = bytes);
     }),
     ("the memory keeps {number} bytes", |world, holes| {
         let bytes = holes.numbers[0] as usize;
-        world
-            .nodes
-            .iter_mut()
-            .for_each(|node| node.config.cache_bytes = bytes);
+        configs(world).for_each(|config| config.cache_bytes = bytes);
     }),
     ("idle leaders pause", |world, _| {
-        world
-            .nodes
-            .iter_mut()
-            .for_each(|node| node.config.quiesce = true);
+        configs(world).for_each(|config| config.quiesce = true);
     }),
     ("nothing is stored on disk", |world, _| {
         world.nodes.iter_mut().for_each(|node| node.durable = false);
@@ -99,16 +86,10 @@ const PREMISES: &[Premise] = &[
         world.nodes[holes.node(0)].durable = false;
     }),
     ("a merge refuses", |world, _| {
-        world
-            .nodes
-            .iter_mut()
-            .for_each(|node| node.config.merge = MergePolicy::Refuse);
+        configs(world).for_each(|config| config.merge = MergePolicy::Refuse);
     }),
     ("a merge discards", |world, _| {
-        world
-            .nodes
-            .iter_mut()
-            .for_each(|node| node.config.merge = MergePolicy::Discard);
+        configs(world).for_each(|config| config.merge = MergePolicy::Discard);
     }),
     (
         "snapshots are taken every {number} entries",
@@ -118,7 +99,7 @@ const PREMISES: &[Premise] = &[
     ),
 ];
 
-fn each(
+fn try_each(
     stage: &mut Stage,
     holes: &Holes,
     act: impl Fn(&mut World, usize) -> Result<(), Failure>,
@@ -126,6 +107,27 @@ fn each(
     holes.nodes[0]
         .iter()
         .try_for_each(|node| act(&mut stage.world, *node))
+}
+
+fn each(stage: &mut Stage, holes: &Holes, act: fn(&mut World, usize)) -> Result<(), Failure> {
+    try_each(stage, holes, |world, node| {
+        act(world, node);
+        Ok(())
+    })
+}
+
+fn tell_each(stage: &mut Stage, holes: &Holes, input: &Input) -> Result<(), Failure> {
+    try_each(stage, holes, |world, node| world.input(node, input.clone()))
+}
+
+fn suffer_each(
+    stage: &mut Stage,
+    holes: &Holes,
+    fault: impl Fn(usize) -> Fault,
+) -> Result<(), Failure> {
+    try_each(stage, holes, |world, node| {
+        world.suffer(fault(node)).map(drop)
+    })
 }
 
 fn cut(stage: &mut Stage, one: &[usize], other: &[usize]) {
@@ -152,29 +154,24 @@ fn filter(stage: &mut Stage, holes: &Holes, hold: bool) {
 
 const ACTIONS: &[Action] = &[
     ("{nodes} start|starts", |stage, holes| {
-        each(stage, holes, World::start)
+        try_each(stage, holes, World::start)
     }),
     ("{nodes} restart|restarts", |stage, holes| {
-        each(stage, holes, World::start)
+        try_each(stage, holes, World::start)
     }),
     ("{nodes} form|forms a group", Stage::form),
     ("{nodes} crash|crashes", |stage, holes| {
         each(stage, holes, |world, node| {
             world.crash(node, Unsynced::Lost);
-            Ok(())
         })
     }),
     ("{nodes} crash|crashes with torn writes", |stage, holes| {
         each(stage, holes, |world, node| {
             world.crash(node, Unsynced::Torn);
-            Ok(())
         })
     }),
     ("{nodes} lose|loses everything", |stage, holes| {
-        each(stage, holes, |world, node| {
-            world.wipe(node);
-            Ok(())
-        })
+        each(stage, holes, World::wipe)
     }),
     (
         "{node} finds its last {number} records damaged",
@@ -193,47 +190,35 @@ const ACTIONS: &[Action] = &[
         },
     ),
     ("{nodes} expect|expects other machines", |stage, holes| {
-        each(stage, holes, |world, node| {
-            world.input(node, Input::Horizon(Horizon::Network))
-        })
+        tell_each(stage, holes, &Input::Horizon(Horizon::Network))
     }),
     ("{nodes} wait|waits for a seed", |stage, holes| {
-        each(stage, holes, |world, node| {
-            world.input(node, Input::Barred(Some(Bar::SilentSeeds)))
-        })
+        tell_each(stage, holes, &Input::Barred(Some(Bar::SilentSeeds)))
     }),
     ("{nodes} leave|leaves founding to others", |stage, holes| {
-        each(stage, holes, |world, node| {
-            world.input(node, Input::Barred(Some(Bar::NoFounder)))
-        })
+        tell_each(stage, holes, &Input::Barred(Some(Bar::NoFounder)))
     }),
     ("{nodes} may found", |stage, holes| {
-        each(stage, holes, |world, node| {
-            world.input(node, Input::Barred(None))
-        })
+        tell_each(stage, holes, &Input::Barred(None))
     }),
     ("{nodes} is|are copied", |stage, holes| {
-        each(stage, holes, |world, node| {
-            world.copy(node);
-            Ok(())
-        })
+        each(stage, holes, World::copy)
     }),
     ("{nodes} is|are put back", |stage, holes| {
         each(stage, holes, |world, node| {
             let latest = world.nodes[node].copies.len().saturating_sub(1);
             world.put_back(node, latest);
-            Ok(())
         })
     }),
     ("{nodes} stop|stops", |stage, holes| {
-        each(stage, holes, World::stop)
+        try_each(stage, holes, World::stop)
     }),
     ("{node} is restored", |stage, holes| {
         stage.world.restore(holes.node(0));
         Ok(())
     }),
     ("{nodes} go|goes back in time", |stage, holes| {
-        each(stage, holes, World::turn_back)
+        try_each(stage, holes, World::turn_back)
     }),
     (
         "{node} runs twice and {nodes} reach|reaches the copy",
@@ -250,7 +235,7 @@ const ACTIONS: &[Action] = &[
         },
     ),
     ("{nodes} reach|reaches the other one", |stage, holes| {
-        each(stage, holes, |world, node| world.mislead(node).map(drop))
+        try_each(stage, holes, |world, node| world.mislead(node).map(drop))
     }),
     ("the copy ends", |stage, _| {
         stage.world.end_duplicate().map(drop)
@@ -271,24 +256,19 @@ const ACTIONS: &[Action] = &[
         Ok(())
     }),
     ("{nodes} pause|pauses", |stage, holes| {
-        each(stage, holes, |world, node| {
-            world.pause(node, None);
-            Ok(())
-        })
+        each(stage, holes, |world, node| world.pause(node, None))
     }),
     ("{nodes} go|goes on", |stage, holes| {
-        each(stage, holes, World::resume)
+        try_each(stage, holes, World::resume)
     }),
     ("{nodes} leave|leaves", |stage, holes| {
-        each(stage, holes, |world, node| {
+        try_each(stage, holes, |world, node| {
             world.nodes[node].leaving = true;
             world.input(node, Input::Leave)
         })
     }),
     ("{nodes} is|are told to go on alone", |stage, holes| {
-        each(stage, holes, |world, node| {
-            world.input(node, Input::Recover)
-        })
+        tell_each(stage, holes, &Input::Recover)
     }),
     ("{nodes} become|becomes the keepers", |stage, holes| {
         let mut keeping = Keeping::default();
@@ -298,57 +278,40 @@ const ACTIONS: &[Action] = &[
             .try_for_each(|node| stage.world.input(node, Input::Keeping(keeping.clone())))
     }),
     ("{nodes} compact|compacts", |stage, holes| {
-        each(stage, holes, |world, node| {
-            world.take_snapshot(node);
-            Ok(())
-        })
+        each(stage, holes, World::take_snapshot)
     }),
     ("{nodes} disk stalls", |stage, holes| {
-        each(stage, holes, |world, node| {
-            world.set_sync_time(node, None);
-            Ok(())
-        })
+        each(stage, holes, |world, node| world.set_sync_time(node, None))
     }),
     ("{nodes} disk recovers", |stage, holes| {
         each(stage, holes, |world, node| {
             world.set_sync_time(node, Some(MILLI));
-            Ok(())
         })
     }),
     ("{nodes} disk fails", |stage, holes| {
-        each(stage, holes, |world, node| {
-            world.suffer(Fault::DiskError(node)).map(drop)
-        })
+        suffer_each(stage, holes, Fault::DiskError)
     }),
     ("{nodes} clock jumps {time}", |stage, holes| {
         let by = holes.numbers[0];
-        each(stage, holes, |world, node| {
-            world.suffer(Fault::Jump(node, by)).map(drop)
-        })
+        suffer_each(stage, holes, |node| Fault::Jump(node, by))
     }),
     (
         "{nodes} clock runs {number} times too slow",
         |stage, holes| {
             let rate = 1_000 / holes.numbers[0] as u32;
-            each(stage, holes, |world, node| {
-                world.suffer(Fault::Rate(node, rate)).map(drop)
-            })
+            suffer_each(stage, holes, |node| Fault::Rate(node, rate))
         },
     ),
     (
         "{nodes} clock runs {number} times too fast",
         |stage, holes| {
             let rate = 1_000 * holes.numbers[0] as u32;
-            each(stage, holes, |world, node| {
-                world.suffer(Fault::Rate(node, rate)).map(drop)
-            })
+            suffer_each(stage, holes, |node| Fault::Rate(node, rate))
         },
     ),
     ("{nodes} stand|stands for election", |stage, holes| {
         // Advance the node's clock past its election timeout.
-        each(stage, holes, |world, node| {
-            world.suffer(Fault::Jump(node, SECOND)).map(drop)
-        })
+        suffer_each(stage, holes, |node| Fault::Jump(node, SECOND))
     }),
     ("{node} is asked to hand over to {node}", |stage, holes| {
         let to = stage.world.nodes[holes.node(1)].member;
@@ -422,11 +385,10 @@ const ACTIONS: &[Action] = &[
         Ok(())
     }),
     ("write {number} to {key} through {node}", |stage, holes| {
-        let call = Call::Swap(holes.numbers[0]);
         let asked = stage
             .world
-            .propose(holes.node(0), &[(holes.keys[0], call)], None)?;
-        stage.asked = asked.first().copied();
+            .swap(holes.node(0), holes.keys[0], holes.numbers[0])?;
+        stage.asked = Some(asked);
         Ok(())
     }),
     ("read {key} through {node}", |stage, holes| {
@@ -434,13 +396,8 @@ const ACTIONS: &[Action] = &[
         Ok(())
     }),
     ("{node} writes {number} to {key}", |stage, holes| {
-        let call = Call::Swap(holes.numbers[0]);
-        stage.retry(|stage| {
-            let asked = stage
-                .world
-                .propose(holes.node(0), &[(holes.keys[0], call)], None)?;
-            Ok(asked[0])
-        })?;
+        let (key, value) = (holes.keys[0], holes.numbers[0]);
+        stage.retry(|stage| stage.world.swap(holes.node(0), key, value))?;
         Ok(())
     }),
     ("{node} reads {number} from {key}", |stage, holes| {
@@ -500,11 +457,9 @@ impl Stage {
                 trace,
             ),
             asked: None,
-            ended: Vec::new(),
             remembered: 0,
             divided: false,
             lives: Vec::new(),
-            policy: MergePolicy::Resubmit,
             end_here: false,
         }
     }
@@ -512,12 +467,6 @@ impl Stage {
     pub(super) fn term(&self) -> u64 {
         let up = self.world.nodes.iter().filter(|node| node.is_up());
         up.map(|node| node.view.term.0).max().unwrap_or_default()
-    }
-
-    fn collect(&mut self) {
-        let ended = self.world.ended.drain(..);
-        self.ended
-            .extend(ended.map(|(operation, _, ended)| (operation, ended)));
     }
 
     /// Retries a request until it succeeds or `SOON` has passed.
@@ -528,12 +477,7 @@ impl Stage {
         let until = self.world.now() + SOON;
         let mut asked = ask(self)?;
         loop {
-            self.collect();
-            let ended = self
-                .ended
-                .iter()
-                .find(|(id, _)| *id == asked)
-                .map(|(_, ended)| *ended);
+            let ended = self.world.outcome(asked);
             match ended {
                 Some(ended @ Ended::Answered(_)) => return Ok(ended),
                 _ if self.world.now() >= until => {
@@ -555,14 +499,8 @@ impl Stage {
         for node in &nodes {
             self.world.start(*node)?;
         }
-        let votes = |world: &World, node: &usize| {
-            world.nodes[*node].config.preference != Preference::Observer
-        };
-        let candidates: Vec<usize> = nodes
-            .iter()
-            .copied()
-            .filter(|node| votes(&self.world, node))
-            .collect();
+        let mut candidates = nodes.clone();
+        candidates.retain(|node| !self.world.nodes[*node].is_observer());
         let max = self.world.nodes[0].config.max_voters as usize;
         let wanted = candidates.len().min(max);
         let until = self.world.now() + SOON;
@@ -573,11 +511,7 @@ impl Stage {
                 .memberships
                 .last()
                 .map_or(0, |(_, members)| members.voters().len());
-            if voters == wanted {
-                Ok(())
-            } else {
-                Err(format!("{voters} voters"))
-            }
+            (voters == wanted).ok_or_else(|| format!("{voters} voters"))
         })?;
         let first = candidates[0];
         if !self.world.nodes[first].leads() {
@@ -587,11 +521,8 @@ impl Stage {
             }
         }
         finale::until_holds(&mut self.world, until, "a group forms", |world| {
-            if world.nodes[first].leads() {
-                Ok(())
-            } else {
-                Err("the first listed node does not lead".into())
-            }
+            let leads = world.nodes[first].leads();
+            leads.ok_or_else(|| "the first listed node does not lead".into())
         })?;
         finale::pass(&mut self.world, 50 * MILLI)
     }
@@ -604,7 +535,6 @@ impl Stage {
             Some((&"soon", rest)) => (true, rest),
             _ => (false, words.as_slice()),
         };
-        self.collect();
         for (pattern, holds) in CHECKS {
             let Some(holes) = pattern::matches(pattern, body, everybody) else {
                 continue;
@@ -618,7 +548,6 @@ impl Stage {
                     return Err(self.world.failure("the story", why));
                 }
                 finale::pass(&mut self.world, 10 * MILLI)?;
-                self.collect();
             }
         }
         for (pattern, act) in ACTIONS {
@@ -629,7 +558,6 @@ impl Stage {
         for (pattern, set) in PREMISES {
             if let Some(holes) = pattern::matches(pattern, body, everybody) {
                 set(&mut self.world, &holes);
-                self.policy = self.world.nodes[0].config.merge;
                 return Ok(());
             }
         }
@@ -686,7 +614,7 @@ fn run_script(script: &str, trace: Trace) -> Result<(), Failure> {
         return Ok(());
     }
     stage.world.ended.clear();
-    if finale::play(&mut stage.world, stage.policy)? {
+    if finale::play(&mut stage.world)? {
         Ok(())
     } else {
         Err(stage

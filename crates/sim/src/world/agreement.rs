@@ -4,9 +4,9 @@ use {
     super::World,
     crate::{
         failure::Failure,
-        history::{History, Operation},
+        history::Operation,
         invariants::node_name,
-        linearizability::Verdict,
+        linearizability::{Verdict, check_history},
         node::Node,
     },
     mosaik_protocol::consensus::Lineage,
@@ -79,13 +79,10 @@ impl World {
             .collect()
     }
 
-    /// Runs `check` on the client history of each lineage.
-    pub fn linearizable(
-        &self,
-        check: impl Fn(&History) -> Result<(), (u8, Vec<Operation>, Verdict)>,
-    ) -> Result<(), Failure> {
+    /// Checks that the client history of each lineage is linearizable.
+    pub fn linearizable(&self) -> Result<(), Failure> {
         for (lineage, history) in self.histories() {
-            check(&history).map_err(|(key, operations, verdict)| {
+            check_history(&history).map_err(|(key, operations, verdict)| {
                 self.failure("linearizability", tell(lineage, key, &operations, &verdict))
             })?;
         }
@@ -105,12 +102,7 @@ fn tell(lineage: Lineage, key: u8, operations: &[Operation], verdict: &Verdict) 
         .filter(|at| !ordered.contains(at))
         .take(4);
     let stuck: Vec<_> = stuck.map(|at| &operations[at]).collect();
-    let last = longest
-        .iter()
-        .rev()
-        .take(3)
-        .rev()
-        .map(|at| &operations[*at])
-        .collect::<Vec<_>>();
+    let last = &longest[longest.len().saturating_sub(3)..];
+    let last: Vec<_> = last.iter().map(|at| &operations[*at]).collect();
     format!("key {key} of {lineage}: cannot linearize {stuck:?} after {last:?}")
 }

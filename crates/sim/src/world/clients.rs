@@ -73,6 +73,17 @@ impl World {
         Ok(operations)
     }
 
+    /// Proposes one command at `node` that sets the register `key`, for no particular client.
+    pub fn swap(&mut self, node: usize, key: u8, value: u64) -> Result<OperationId, Failure> {
+        Ok(self.propose(node, &[(key, Call::Swap(value))], None)?[0])
+    }
+
+    /// Returns the outcome of an operation that is listed in `ended`.
+    pub fn outcome(&self, operation: OperationId) -> Option<Ended> {
+        let found = self.ended.iter().find(|(id, ..)| *id == operation);
+        found.map(|(.., ended)| *ended)
+    }
+
     /// Starts a strong read at a node.
     pub fn read(
         &mut self,
@@ -89,11 +100,8 @@ impl World {
             self.ended.push((operation, client, Ended::Refused));
             return Ok(operation);
         }
-        let lineage = self.nodes[node].subject().lineage;
-        let floor = self
-            .chronicle
-            .line(lineage)
-            .map_or(LogIndex::ZERO, crate::chronicle::Line::commit);
+        let lineage = self.nodes[node].view.lineage;
+        let floor = LogIndex(self.chronicle.entries(lineage).len() as u64);
         let waiting = WaitingRead {
             operation,
             key,
@@ -142,10 +150,8 @@ impl World {
         match outcome {
             Outcome::Committed { first } => {
                 let lineage = self.nodes[node].lineage;
-                let line = self.chronicle.line(lineage);
                 for (waiting, at) in waiting.iter().zip(first.0..) {
-                    let command = line.and_then(|line| line.commands.get(at as usize - 1));
-                    let tag = command.map(|(.., command)| command.tag);
+                    let tag = self.chronicle.tags(lineage).get(at as usize - 1).copied();
                     // The chronicle follows one history, and a silent loss can lead to a second.
                     if tag != Some(waiting.tag) && !self.applied_since_loss.contains(&waiting.tag) {
                         let facts = format!(
@@ -232,15 +238,8 @@ impl World {
             self.answered_in.values().copied().collect();
         let of = |lineage: Lineage| {
             let answered = |id: OperationId| self.answered_in.get(&id) == Some(&lineage);
-            let line = self.chronicle.line(lineage);
-            let commands = line.into_iter().flat_map(|line| line.commands.iter());
-            let held: std::collections::HashMap<OperationId, u64> = (1..)
-                .zip(commands)
-                .filter_map(|(number, (.., command))| {
-                    self.tags
-                        .get(&command.tag)
-                        .map(|operation| (*operation, number))
-                })
+            let held = (self.chronicle.tags(lineage).iter().zip(1..))
+                .filter_map(|(tag, number)| Some((*self.tags.get(tag)?, number)))
                 .collect();
             self.history.restricted(&held, answered)
         };

@@ -111,12 +111,7 @@ impl World {
 
     /// Restarts all running nodes at once. Some of them find a torn, unacknowledged commit.
     fn fail_power(&mut self, rng: &mut Rng) -> Result<(), Failure> {
-        let up: Vec<_> = self
-            .nodes
-            .iter()
-            .filter(|it| it.is_up())
-            .map(|it| it.id)
-            .collect();
+        let up = self.select(Node::is_up);
         for node in &up {
             self.crash(*node, Unsynced::Torn);
             self.nodes[*node].disk.is_suspect |= rng.chance(500);
@@ -133,12 +128,8 @@ impl World {
         let mut others: Vec<_> = voters.map(|it| (it.disk.written().last(), it.id)).collect();
         others.sort_unstable();
         others.truncate(others.len().div_ceil(2));
-        let is_inside = |id| id == node || others.iter().any(|(_, other)| *other == id);
-        let sides: Vec<_> = (0..self.network.len())
-            .map(|id| usize::from(is_inside(id)))
-            .collect();
-        self.network.heal();
-        self.network.divide(&sides);
+        let side = others.into_iter().map(|(_, id)| id).chain([node]);
+        self.network.isolate(&side.collect::<Vec<_>>());
         self.refresh_links();
     }
 }

@@ -1,7 +1,7 @@
 //! The simulated driver: feeds inputs to a member's core and executes its outputs.
 
 use {
-    super::{World, events::Event},
+    super::{ProcessEvent, World},
     crate::{
         disk::{Record, Snapshot},
         failure::Failure,
@@ -11,13 +11,13 @@ use {
         nemesis::Unsynced,
         node::{Confirms, Process, Sync},
         queue::MILLI,
-        rng::splitmix64,
+        rng::hash_text,
         story,
     },
     bytes::Bytes,
     mosaik_protocol::consensus::{
         Body, CommittedEntry, EntryBody, Event as CoreEvent, HardState, Input, Lineage, LogIndex,
-        Member, Message, Output, Preference, SnapshotMeta, Token, Write,
+        Member, Message, Output, SnapshotMeta, Token, Write,
     },
 };
 
@@ -56,7 +56,6 @@ impl World {
         node: usize,
         outputs: &mut Vec<Output>,
     ) -> Result<(), Failure> {
-        let life = self.nodes[node].life;
         for output in outputs.drain(..) {
             match output {
                 Output::Send(message) => self.send(node, &message)?,
@@ -70,15 +69,7 @@ impl World {
                 } => self.fetch(node, from, upto, max_bytes),
                 Output::FetchSnapshot { meta, source } => {
                     let at = self.now() + self.rng.between(MILLI, 60 * MILLI);
-                    self.queue.schedule(
-                        at,
-                        Event::SnapshotArrives {
-                            node,
-                            life,
-                            meta,
-                            source,
-                        },
-                    );
+                    self.schedule(node, at, ProcessEvent::SnapshotArrives { meta, source });
                 }
                 Output::Proposal(id, outcome) => self.proposal_ended(node, id, outcome)?,
                 Output::Read(id, outcome) => self.read_ended(node, id, outcome)?,
@@ -156,9 +147,8 @@ impl World {
                 return Err(self.failure("deadlines advance", facts));
             }
         }
-        let life = state.life;
         if let Some(at) = wanted.filter(|at| *at < u64::MAX) {
-            self.queue.schedule(at, Event::Wake { node, life });
+            self.schedule(node, at, ProcessEvent::Wake);
         }
         Ok(())
     }
@@ -243,36 +233,23 @@ impl World {
         if leads {
             self.acted.push(node);
         }
-        self.sync_later(
-            node,
-            Sync {
-                record,
-                confirms: Confirms::Writes(token),
-            },
-        )
+        self.sync_later(node, record, Confirms::Writes(token))
     }
 
     /// Schedules a disk sync. An in-memory member's writes count as durable immediately.
-    fn sync_later(&mut self, node: usize, sync: Sync) -> Result<(), Failure> {
+    fn sync_later(&mut self, node: usize, record: u64, confirms: Confirms) -> Result<(), Failure> {
         if !self.nodes[node].durable {
-            self.make_durable(node, sync.record)?;
+            self.make_durable(node, record)?;
         }
         let now = self.queue.now();
         let state = &mut self.nodes[node];
-        let takes = if state.durable {
-            state.sync_time.unwrap_or_default()
-        } else {
-            0
-        };
-        let takes = if takes == 0 {
-            0
-        } else {
-            self.disk_rng.between(takes / 2, takes)
+        let takes = match state.sync_time {
+            Some(takes @ 1..) if state.durable => self.disk_rng.between(takes / 2, takes),
+            _ => 0,
         };
         let at = state.next_sync(now, takes);
-        let life = state.life;
-        state.syncing.push_back(sync);
-        self.queue.schedule(at, Event::Synced { node, life });
+        state.syncing.push_back(Sync { record, confirms });
+        self.schedule(node, at, ProcessEvent::Synced);
         Ok(())
     }
 
@@ -424,7 +401,7 @@ impl World {
         let record = state.disk.write(Record::Snapshot(snapshot));
         let confirms = Confirms::Taken(Box::new(meta), upto);
         self.tell(upto.0, || format!("{} takes a snapshot", node_name(node)));
-        self.sync_later(node, Sync { record, confirms })
+        self.sync_later(node, record, confirms)
             .expect("taking a snapshot violates no invariant");
     }
 
@@ -432,19 +409,18 @@ impl World {
     pub(crate) fn snapshot_arrives(
         &mut self,
         node: usize,
-        life: u32,
         meta: &SnapshotMeta,
         source: Member,
     ) -> Result<(), Failure> {
-        if self.nodes[node].life != life || !self.nodes[node].is_up() {
+        if !self.nodes[node].is_up() {
             return Ok(());
         }
-        let lineage = self.nodes[node].subject().lineage;
-        let mut donors: Vec<usize> = (0..self.nodes.len())
-            .filter(|donor| self.key_of(*donor) != self.key_of(node))
-            .filter(|donor| self.nodes[*donor].is_up())
-            .filter(|donor| self.network.connected(*donor, node))
-            .collect();
+        let lineage = self.nodes[node].view.lineage;
+        let mut donors = self.select(|donor| {
+            donor.config.peer != self.nodes[node].config.peer
+                && donor.is_up()
+                && self.network.connected(donor.id, node)
+        });
         donors.sort_by_key(|donor| self.nodes[*donor].member != source);
         let found = donors.iter().find_map(|donor| {
             let snapshot = self.nodes[*donor].disk.written().snapshot.as_ref()?;
@@ -452,33 +428,19 @@ impl World {
             fits.then(|| snapshot.clone())
         });
         let state = &mut self.nodes[node];
-        let wanted = state
-            .core
-            .as_ref()
-            .is_some_and(|core| core.wants_snapshot(meta.last));
-        let Some(snapshot) = found.filter(|_| wanted) else {
+        let Some(snapshot) = found.filter(|_| state.wants_snapshot(meta.last)) else {
             return self.input(node, Input::SnapshotFailed(meta.last));
         };
         let record = state.disk.write(Record::Snapshot(snapshot.clone()));
-        self.sync_later(
-            node,
-            Sync {
-                record,
-                confirms: Confirms::Installed(snapshot),
-            },
-        )
+        self.sync_later(node, record, Confirms::Installed(snapshot))
     }
 
     /// Installs a fetched snapshot once it is durable, unless the core no longer needs it.
     pub(crate) fn installed(&mut self, node: usize, snapshot: Snapshot) -> Result<(), Failure> {
         let last = snapshot.meta.last;
-        let lineage = self.nodes[node].subject().lineage;
+        let lineage = self.nodes[node].view.lineage;
         let state = &mut self.nodes[node];
-        let wanted = state
-            .core
-            .as_ref()
-            .is_some_and(|core| core.wants_snapshot(last));
-        if lineage != snapshot.lineage || !wanted {
+        if lineage != snapshot.lineage || !state.wants_snapshot(last) {
             return self.input(node, Input::SnapshotFailed(last));
         }
         state.machine = snapshot.machine;
@@ -505,15 +467,11 @@ impl World {
 
     fn handle_core_event(&mut self, node: usize, core_event: &CoreEvent) -> Result<(), Failure> {
         let text = format!("{core_event:?}");
-        let key = text
-            .bytes()
-            .fold(0, |hash, byte| splitmix64(hash ^ u64::from(byte)));
+        let key = hash_text(0, &text);
         self.tell(key, || format!("{}: {text}", node_name(node)));
         self.told.push((node, core_event.clone()));
         match core_event {
-            CoreEvent::Followed { into, .. } => {
-                self.follow(node, *into)?;
-            }
+            CoreEvent::Followed { into, .. } => self.follow(node, *into)?,
             CoreEvent::Left if !self.nodes[node].leaving => self.crash(node, Unsynced::Kept),
             CoreEvent::Continued { from, into, .. } => {
                 self.nodes[node].lineage = *into;
@@ -525,7 +483,7 @@ impl World {
             CoreEvent::Lineage(lineage) => self.new_machine(node, *lineage)?,
             CoreEvent::Merged { dropped, .. } => {
                 // Ignore what an observer drops in a merge, as writers resubmit the same commands.
-                if self.nodes[node].config.preference != Preference::Observer {
+                if !self.nodes[node].is_observer() {
                     self.dropped += dropped;
                 }
                 self.new_machine(node, Lineage::NONE)?;

@@ -23,39 +23,14 @@ pub enum Event {
         /// The encoded message.
         bytes: Bytes,
     },
-    /// A node's timer expires.
-    Wake {
+    /// Something happens in a node's process.
+    Process {
         /// The node.
         node: usize,
         /// The node's start count when scheduled. The event is ignored after a restart.
         life: u32,
-    },
-    /// A disk sync completes.
-    Synced {
-        /// The node.
-        node: usize,
-        /// The node's start count when scheduled. The event is ignored after a restart.
-        life: u32,
-    },
-    /// A delayed input reaches a node's consensus state machine.
-    Tell {
-        /// The node.
-        node: usize,
-        /// The node's start count when scheduled. The event is ignored after a restart.
-        life: u32,
-        /// The input.
-        input: Box<Input>,
-    },
-    /// A snapshot transfer completes or fails.
-    SnapshotArrives {
-        /// The node that requested the snapshot.
-        node: usize,
-        /// The node's start count when scheduled. The event is ignored after a restart.
-        life: u32,
-        /// The requested snapshot.
-        meta: Box<SnapshotMeta>,
-        /// The member from which the node would prefer to fetch the snapshot.
-        source: Member,
+        /// What happens.
+        event: ProcessEvent,
     },
     /// A node learns that a link is up or lost.
     Link {
@@ -73,13 +48,6 @@ pub enum Event {
         /// The node.
         node: usize,
     },
-    /// A pause ends.
-    Resume {
-        /// The node.
-        node: usize,
-        /// The node's start count when scheduled. The event is ignored after a restart.
-        life: u32,
-    },
     /// A node starts.
     Start {
         /// The node.
@@ -87,6 +55,26 @@ pub enum Event {
     },
     /// A timer that returns control to the caller of [`World::go_on`].
     Alarm(u64),
+}
+
+/// An event that concerns only the process that has scheduled it.
+#[derive(Clone, Debug)]
+pub enum ProcessEvent {
+    /// The node's timer expires.
+    Wake,
+    /// A disk sync completes.
+    Synced,
+    /// A delayed input reaches the node's consensus state machine.
+    Tell(Box<Input>),
+    /// A snapshot transfer completes or fails.
+    SnapshotArrives {
+        /// The requested snapshot.
+        meta: Box<SnapshotMeta>,
+        /// The member from which the node would prefer to fetch the snapshot.
+        source: Member,
+    },
+    /// A pause ends.
+    Resume,
 }
 
 /// The reason why [`World::go_on`] returned.
@@ -121,28 +109,9 @@ impl World {
     fn happen(&mut self, event: Event) -> Result<(), Failure> {
         match event {
             Event::Deliver { from, to, bytes } => self.deliver(from, to, bytes),
-            Event::Wake { node, life } => {
-                let now = self.now();
-                let state = &mut self.nodes[node];
-                if state.life != life || state.wake_at != Some(now) {
-                    return Ok(());
-                }
-                state.wake_at = None;
-                self.input(node, Input::Tick)
+            Event::Process { node, life, event } if self.nodes[node].life == life => {
+                self.happen_in(node, event)
             }
-            Event::Synced { node, life } => self.synced(node, life),
-            Event::Tell { node, life, input } => {
-                if self.nodes[node].life != life {
-                    return Ok(());
-                }
-                self.input(node, *input)
-            }
-            Event::SnapshotArrives {
-                node,
-                life,
-                meta,
-                source,
-            } => self.snapshot_arrives(node, life, &meta, source),
             Event::Link {
                 node,
                 peer,
@@ -151,14 +120,23 @@ impl World {
             } => self.report_link(node, peer, up, serial),
             Event::Discover { node } => self.discover(node),
             Event::Start { node } => self.start(node),
-            Event::Resume { node, life } => {
-                if self.nodes[node].life == life {
-                    self.resume(node)
-                } else {
-                    Ok(())
-                }
+            Event::Process { .. } | Event::Alarm(_) => Ok(()),
+        }
+    }
+
+    fn happen_in(&mut self, node: usize, event: ProcessEvent) -> Result<(), Failure> {
+        match event {
+            ProcessEvent::Wake if self.nodes[node].wake_at == Some(self.now()) => {
+                self.nodes[node].wake_at = None;
+                self.input(node, Input::Tick)
             }
-            Event::Alarm(_) => Ok(()),
+            ProcessEvent::Wake => Ok(()),
+            ProcessEvent::Synced => self.synced(node),
+            ProcessEvent::Tell(input) => self.input(node, *input),
+            ProcessEvent::SnapshotArrives { meta, source } => {
+                self.snapshot_arrives(node, &meta, source)
+            }
+            ProcessEvent::Resume => self.resume(node),
         }
     }
 
@@ -172,9 +150,9 @@ impl World {
     }
 
     /// Completes the oldest sync, or defers it while the disk is stalled or the process paused.
-    fn synced(&mut self, node: usize, life: u32) -> Result<(), Failure> {
+    fn synced(&mut self, node: usize) -> Result<(), Failure> {
         let state = &mut self.nodes[node];
-        if state.life != life || !state.is_up() {
+        if !state.is_up() {
             return Ok(());
         }
         if state.sync_time.is_none() || state.process == Process::Paused {
@@ -189,7 +167,7 @@ impl World {
             Confirms::Writes(token) => self.input(node, Input::Persisted(token)),
             Confirms::Taken(meta, upto) => {
                 self.nodes[node].snapshotting = false;
-                if self.nodes[node].lineage != self.nodes[node].subject().lineage {
+                if self.nodes[node].lineage != self.nodes[node].view.lineage {
                     return Ok(());
                 }
                 self.input(node, Input::SnapshotTaken { meta: *meta, upto })
@@ -198,17 +176,16 @@ impl World {
         }
     }
 
-    pub(crate) fn schedule_input(&mut self, node: usize, after: Nanos, input: Input) {
+    /// Schedules an event for the node's current process.
+    pub(crate) fn schedule(&mut self, node: usize, at: Nanos, event: ProcessEvent) {
         let life = self.nodes[node].life;
+        self.queue
+            .schedule(at, Event::Process { node, life, event });
+    }
+
+    pub(crate) fn schedule_input(&mut self, node: usize, after: Nanos, input: Input) {
         let at = self.now() + after;
-        self.queue.schedule(
-            at,
-            Event::Tell {
-                node,
-                life,
-                input: Box::new(input),
-            },
-        );
+        self.schedule(node, at, ProcessEvent::Tell(Box::new(input)));
     }
 
     /// Resumes a paused node and delivers its queued inputs.

@@ -1,22 +1,20 @@
 //! Starts and stops nodes, and injects and heals faults.
 
 use {
-    super::World,
+    super::{ProcessEvent, World},
     crate::{
-        chronicle::memberships,
+        chronicle::{memberships, written_membership},
         disk::{Disk, Image},
         failure::Failure,
         invariants::{Fact, node_name},
-        machine::Machine,
         nemesis::{COPIES, Fault, Unsynced, divide},
         node::{Node, Process},
         queue::{MILLI, Nanos},
-        rng::splitmix64,
+        rng::{hash_text, splitmix64},
     },
     mosaik_primitives::time::UnixMillis,
     mosaik_protocol::consensus::{
-        Core, HardState, Input, Lineage, LogIndex, Member, MergePolicy, Preference, ProcessId,
-        Restored,
+        Core, HardState, Input, LogIndex, Member, MergePolicy, ProcessId, Restored,
     },
 };
 
@@ -38,7 +36,7 @@ impl World {
         let begun = self.starts * 10_000;
         // Simulate a wall clock that is unset or far ahead.
         let slow = self.rng.chance(self.habits.slow_clocks);
-        let fast = self.habits.fast_clocks > 0 && self.rng.chance(self.habits.fast_clocks);
+        let fast = self.rng.chance(self.habits.fast_clocks);
         let time = match (slow, fast) {
             (true, _) => self.starts,
             (_, true) => AHEAD + begun,
@@ -67,21 +65,13 @@ impl World {
             .hard_state
             .clone()
             .map(|bytes| HardState::decode(bytes).expect("stored hard state decodes"));
-        let lineage = hard.as_ref().map_or(Lineage::NONE, |hard| hard.lineage);
-        let snapshot = image
-            .snapshot
-            .clone()
-            .filter(|snapshot| snapshot.lineage == lineage);
-        state.lineage = lineage;
-        state.machine = snapshot
-            .as_ref()
-            .map_or_else(Machine::default, |s| s.machine.clone());
-        state.applied = snapshot
-            .as_ref()
-            .map_or(LogIndex::ZERO, |s| s.meta.last.index);
+        let snapshot = image.valid_snapshot();
+        state.lineage = image.hard.lineage;
+        state.machine = snapshot.map_or_default(|snapshot| snapshot.machine.clone());
+        state.applied = image.snapshot_index();
         let restored = Restored {
             hard_state: hard,
-            snapshot: snapshot.map(|snapshot| snapshot.meta),
+            snapshot: snapshot.map(|snapshot| snapshot.meta.clone()),
             entries: image.entries.iter().cloned().collect(),
             place: state.place,
             backup: state.backup,
@@ -300,7 +290,6 @@ impl World {
     pub fn lost_a_majority(&self) -> bool {
         self.nodes.iter().any(|node| {
             let written = node.disk.written();
-            let members = memberships(written, LogIndex(u64::MAX));
             let lineage = written.hard.lineage;
             let stays = |voter: &Member| {
                 let mut nodes = self.nodes.iter();
@@ -308,7 +297,7 @@ impl World {
             };
             let kept = |voter: &Member| !self.wiped.contains(voter);
             let insists = self.has_compacted(node) || node.config.merge == MergePolicy::Refuse;
-            members.first().is_some_and(|members| {
+            written_membership(written).is_some_and(|members| {
                 !members.is_quorum(kept) || insists && !members.is_quorum(stays)
             })
         })
@@ -321,7 +310,7 @@ impl World {
                 && !self.is_duplicate(other.id)
                 && other.process != Process::Absent
                 && !other.leaving
-                && other.config.preference != Preference::Observer
+                && !other.is_observer()
         };
         let needed = self.nodes[node].config.min_voters.max(2) as usize;
         self.nodes.iter().filter(stays).count() >= needed
@@ -335,8 +324,7 @@ impl World {
         self.nodes[node].process = Process::Paused;
         self.tell(node as u64, || format!("{} PAUSES", node_name(node)));
         if let Some(at) = until {
-            let life = self.nodes[node].life;
-            self.queue.schedule(at, super::Event::Resume { node, life });
+            self.schedule(node, at, ProcessEvent::Resume);
         }
     }
 
@@ -346,22 +334,41 @@ impl World {
         let state = &mut self.nodes[node];
         state.sync_time = sync_time;
         if sync_time.is_some() {
-            let life = state.life;
             for _ in 0..core::mem::take(&mut state.overdue) {
-                self.queue
-                    .schedule(now, super::Event::Synced { node, life });
+                self.schedule(node, now, ProcessEvent::Synced);
             }
+        }
+    }
+
+    /// Returns whether `fault` would leave the group its data and enough voters.
+    fn tolerates(&self, fault: Fault) -> bool {
+        let is_expendable = |node: usize| self.nodes[node].is_up() && self.may_lose(node);
+        match fault {
+            Fault::Crash(node, _) | Fault::DiskError(node) => {
+                let state = &self.nodes[node];
+                state.is_up() && (state.durable || self.may_lose(node))
+            }
+            Fault::Wipe(node) => is_expendable(node),
+            Fault::PutBack(node, _) => {
+                let state = &self.nodes[node];
+                state.durable && !state.copies.is_empty() && is_expendable(node)
+            }
+            Fault::Duplicate(node, _) => self.may_lose(node),
+            Fault::Leave(node) => is_expendable(node) && self.may_spare(node),
+            _ => true,
         }
     }
 
     /// Injects `fault` if the group can tolerate it. Returns whether the fault was injected.
     pub fn suffer(&mut self, fault: Fault) -> Result<bool, Failure> {
+        if !self.tolerates(fault) {
+            return Ok(false);
+        }
         let now = self.queue.now();
-        let up = |world: &Self, node: usize| world.nodes[node].is_up();
-        let text = format!("{fault:?}");
+        let mut has_happened = true;
         match fault {
             Fault::Divide(division) => {
-                let members: Vec<usize> = (0..self.nodes.len()).filter(|n| up(self, *n)).collect();
+                let members = self.select(Node::is_up);
                 divide(&mut self.network, division, &members, &mut self.rng);
                 self.refresh_links();
             }
@@ -370,44 +377,15 @@ impl World {
                 self.refresh_links();
             }
             Fault::Weather(weather) => self.network.weather = weather,
-            Fault::Crash(node, unsynced) => {
-                if !up(self, node) || (!self.nodes[node].durable && !self.may_lose(node)) {
-                    return Ok(false);
-                }
-                self.crash(node, unsynced);
-            }
+            Fault::Crash(node, unsynced) => self.crash(node, unsynced),
             Fault::Restart(node) | Fault::Join(node) => self.start(node)?,
             Fault::Pause(node, time) => self.pause(node, Some(now + time)),
-            Fault::Wipe(node) => {
-                if !up(self, node) || !self.may_lose(node) {
-                    return Ok(false);
-                }
-                self.wipe(node);
-            }
+            Fault::Wipe(node) => self.wipe(node),
             Fault::Copy(node) => self.copy(node),
-            Fault::PutBack(node, which) => {
-                let state = &self.nodes[node];
-                let possible = state.durable && !state.copies.is_empty() && state.is_up();
-                if !possible || !self.may_lose(node) {
-                    return Ok(false);
-                }
-                self.put_back(node, which);
-            }
-            Fault::Duplicate(node, which) => {
-                if !self.may_lose(node) || !self.duplicate(node, which, None)? {
-                    return Ok(false);
-                }
-            }
-            Fault::Mislead(node) => {
-                if !self.mislead(node)? {
-                    return Ok(false);
-                }
-            }
-            Fault::EndDuplicate => {
-                if !self.end_duplicate()? {
-                    return Ok(false);
-                }
-            }
+            Fault::PutBack(node, which) => self.put_back(node, which),
+            Fault::Duplicate(node, which) => has_happened = self.duplicate(node, which, None)?,
+            Fault::Mislead(node) => has_happened = self.mislead(node)?,
+            Fault::EndDuplicate => has_happened = self.end_duplicate()?,
             Fault::Rate(node, per_mille) => {
                 self.nodes[node].clock.set_rate(now, per_mille);
                 self.schedule_wake(node)?;
@@ -418,18 +396,12 @@ impl World {
             }
             Fault::Compact(node) => self.take_snapshot(node),
             Fault::Leave(node) => {
-                if !up(self, node) || !self.may_lose(node) || !self.may_spare(node) {
-                    return Ok(false);
-                }
                 self.nodes[node].leaving = true;
                 self.input(node, Input::Leave)?;
             }
             Fault::Transfer(node) => self.input(node, Input::Transfer(None))?,
             Fault::SlowDisk(node, time) => self.set_sync_time(node, Some(time)),
             Fault::DiskError(node) => {
-                if !up(self, node) || (!self.nodes[node].durable && !self.may_lose(node)) {
-                    return Ok(false);
-                }
                 self.nodes[node].disk_failed = true;
                 self.input(node, Input::StorageFailed)?;
                 self.crash(node, Unsynced::Torn);
@@ -440,11 +412,11 @@ impl World {
                 }
             }
         }
-        let key = text
-            .bytes()
-            .fold(0, |hash, byte| splitmix64(hash ^ u64::from(byte)));
-        self.tell(key, || format!("FAULT {text}"));
-        Ok(true)
+        if has_happened {
+            let text = format!("{fault:?}");
+            self.tell(hash_text(0, &text), || format!("FAULT {text}"));
+        }
+        Ok(has_happened)
     }
 
     /// Heals all faults: restarts nodes and restores paths, clock rates and disks.

@@ -5,11 +5,12 @@ use {
     crate::{
         failure::Failure,
         invariants::node_name,
+        network,
         node::{Node, Process},
         queue::{MILLI, Nanos},
     },
     bytes::Bytes,
-    mosaik_protocol::consensus::{Input, Preference},
+    mosaik_protocol::consensus::Input,
 };
 
 /// How often both ends learn that a large command is on its way.
@@ -28,53 +29,45 @@ pub struct Filter {
     pub hold: bool,
 }
 
+/// One node's end of a link.
+#[derive(Clone, Copy, Debug, Default)]
+struct Link {
+    /// Whether the link is actually up.
+    there: bool,
+    /// Whether the link was last reported as up.
+    reported: bool,
+    /// The serial number of the link's latest change.
+    latest: u64,
+}
+
 /// The actual state of each link, and the state last reported to each node.
 #[derive(Clone, Debug)]
 pub(crate) struct Links {
-    /// Whether the link is actually up, indexed by node and peer.
-    there: Vec<Vec<bool>>,
-    /// Whether the link was last reported as up, indexed by node and peer.
-    reported: Vec<Vec<bool>>,
+    /// Indexed by node and peer.
+    all: Vec<Vec<Link>>,
     serial: u64,
-    latest: Vec<Vec<u64>>,
 }
 
 impl Links {
     pub(crate) fn new(len: usize) -> Self {
         Self {
-            there: vec![vec![false; len]; len],
-            reported: vec![vec![false; len]; len],
+            all: vec![vec![Link::default(); len]; len],
             serial: 0,
-            latest: vec![vec![0; len]; len],
         }
     }
 
     /// Adds a process without links.
     pub(crate) fn grow(&mut self) {
-        let len = self.there.len() + 1;
-        for rows in [&mut self.there, &mut self.reported] {
-            rows.resize(len, Vec::new());
-            for row in rows {
-                row.resize(len, false);
-            }
-        }
-        self.latest.resize(len, Vec::new());
-        for row in &mut self.latest {
-            row.resize(len, 0);
-        }
+        network::add_node(&mut self.all);
     }
 
     pub(crate) fn is_up(&self, node: usize, peer: usize) -> bool {
-        self.reported[node][peer]
+        self.all[node][peer].reported
     }
 
     /// Clears the link state of a terminated process.
     pub(crate) fn forget(&mut self, node: usize) {
-        self.reported[node].fill(false);
-        for peer in 0..self.there.len() {
-            self.there[node][peer] = false;
-            self.latest[node][peer] = 0;
-        }
+        self.all[node].fill(Link::default());
     }
 }
 
@@ -95,16 +88,15 @@ impl World {
                 } else {
                     self.network.connected(node, end)
                 };
-                let observes =
-                    |node: usize| self.nodes[node].config.preference == Preference::Observer;
+                let observes = |node: usize| self.nodes[node].is_observer();
                 let aloof = self.habits.aloof_observers && observes(node) && observes(end);
                 let timed_out = self.habits.pauses_lose_links
                     && [node, end]
                         .iter()
                         .any(|one| self.nodes[*one].process == Process::Paused);
                 let there = self.nodes[end].is_up() && reaches && !timed_out && !aloof;
-                if self.links.there[node][peer] != there {
-                    self.links.there[node][peer] = there;
+                if self.links.all[node][peer].there != there {
+                    self.links.all[node][peer].there = there;
                     let after = if there {
                         self.rng.between(MILLI, 40 * MILLI)
                     } else {
@@ -122,7 +114,7 @@ impl World {
     fn link_later(&mut self, node: usize, peer: usize, up: bool, after: Nanos) {
         self.links.serial += 1;
         let serial = self.links.serial;
-        self.links.latest[node][peer] = serial;
+        self.links.all[node][peer].latest = serial;
         let at = self.now() + after;
         self.queue.schedule(
             at,
@@ -142,13 +134,11 @@ impl World {
         up: bool,
         serial: u64,
     ) -> Result<(), Failure> {
-        if self.links.latest[node][peer] != serial || !self.nodes[node].is_up() {
+        let link = &mut self.links.all[node][peer];
+        if link.latest != serial || !self.nodes[node].is_up() || link.reported == up {
             return Ok(());
         }
-        if self.links.reported[node][peer] == up {
-            return Ok(());
-        }
-        self.links.reported[node][peer] = up;
+        link.reported = up;
         let key = u64::from(up) << 8 | peer as u64;
         self.tell(key, || {
             let what = if up {
@@ -158,15 +148,8 @@ impl World {
             };
             format!("{} {what} {}", node_name(node), node_name(peer))
         });
-        let key = Node::key(peer);
-        self.input(
-            node,
-            if up {
-                Input::LinkUp(key)
-            } else {
-                Input::LinkDown(key)
-            },
-        )
+        let report = if up { Input::LinkUp } else { Input::LinkDown };
+        self.input(node, report(Node::key(peer)))
     }
 
     /// Notifies the peers of a restarted node that their links to its old process are down.
@@ -183,10 +166,11 @@ impl World {
 
     /// Immediately notifies `node` that its link to `peer` is down.
     pub(crate) fn cut_link(&mut self, node: usize, peer: usize) -> Result<(), Failure> {
-        self.links.there[node][peer] = false;
-        self.links.latest[node][peer] = 0;
-        if peer != node && self.nodes[node].is_up() && self.links.reported[node][peer] {
-            self.links.reported[node][peer] = false;
+        let link = &mut self.links.all[node][peer];
+        link.there = false;
+        link.latest = 0;
+        if peer != node && self.nodes[node].is_up() && link.reported {
+            link.reported = false;
             self.input(node, Input::LinkDown(Node::key(peer)))?;
         }
         Ok(())

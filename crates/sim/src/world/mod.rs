@@ -14,7 +14,7 @@ mod twins;
 pub use {
     clients::Ended,
     damage::Evidence,
-    events::{Event, Halt},
+    events::{Event, Halt, ProcessEvent},
     links::Filter,
 };
 
@@ -26,7 +26,7 @@ use {
         invariants::{Fact, Invariants, Scene},
         network::Network,
         node::Node,
-        queue::{MILLI, Nanos, Queue},
+        queue::{MILLI, Nanos, Queue, SECOND},
         rng::Rng,
         trace::Trace,
     },
@@ -36,6 +36,9 @@ use {
     std::collections::{BTreeMap, BTreeSet},
     twins::Duplicate,
 };
+
+/// How long a member may take to shut down. Matches the timeout used outside the simulator.
+pub(crate) const STOP_TIMEOUT: Nanos = 2 * SECOND;
 
 /// Settings for the simulated drivers, which connect each core to its disk, clock and links.
 #[derive(Clone, Copy, Debug)]
@@ -75,6 +78,18 @@ impl Default for Habits {
             fast_clocks: 0,
             aloof_observers: false,
             pauses_lose_links: false,
+        }
+    }
+}
+
+impl Habits {
+    /// Habits without stalled reads, which take frequent snapshots with a chance of `per_mille`.
+    pub(crate) fn maybe_compacting(rng: &mut Rng, per_mille: u32) -> Self {
+        Self {
+            snapshot_every: rng.chance(per_mille).then_some(8),
+            keep_entries: 4,
+            stalled_reads: 0,
+            ..Self::default()
         }
     }
 }
@@ -197,6 +212,12 @@ impl World {
         self.queue.now()
     }
 
+    /// Returns the indices of the nodes that are `wanted`.
+    pub fn select(&self, wanted: impl Fn(&Node) -> bool) -> Vec<usize> {
+        let nodes = self.nodes.iter().filter(|node| wanted(node));
+        nodes.map(|node| node.id).collect()
+    }
+
     /// Records an event in the trace.
     pub fn tell(&mut self, key: u64, text: impl FnOnce() -> String) {
         self.trace.event(self.queue.now(), key, text);
@@ -211,10 +232,7 @@ impl World {
         let subject = self.nodes[node].subject();
         self.invariants
             .see(&subject, fact, &scene)
-            .map_err(|mut failure| {
-                failure.at = self.queue.now();
-                failure
-            })
+            .map_err(|failure| self.failure(failure.what, failure.facts))
     }
 
     /// Creates a failure stamped with the current time.

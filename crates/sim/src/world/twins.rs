@@ -7,7 +7,7 @@
 use {
     super::World,
     crate::{
-        chronicle::memberships,
+        chronicle::written_membership,
         disk::{Disk, Image},
         failure::Failure,
         invariants::node_name,
@@ -15,7 +15,7 @@ use {
         node::{Node, Process},
         queue::MILLI,
     },
-    mosaik_protocol::consensus::{Lineage, LogIndex, Member},
+    mosaik_protocol::consensus::{Lineage, Member},
 };
 
 /// A duplicate process, which uses another node's key.
@@ -149,9 +149,7 @@ impl World {
             let mut held = self.nodes.iter().map(|node| &node.disk.written().hard);
             held.any(|hard| hard.member == *voter && hard.lineage == image.hard.lineage)
         };
-        let members = memberships(image, LogIndex(u64::MAX));
-        let members = members.first();
-        members.is_some_and(|members| !members.is_quorum(stays))
+        written_membership(image).is_some_and(|members| !members.is_quorum(stays))
     }
 
     /// Removes the duplicate, and returns whether there was one. If the group needs the duplicate's
@@ -192,9 +190,8 @@ impl World {
             let is_lost =
                 |by: &Lineage| *by == was || chronicle.goes_on_from(was, *by) && !goes_on(by);
             self.acknowledged.retain(|_, by| !is_lost(by));
-            let commands = chronicle.line(was).into_iter().flat_map(|it| &it.commands);
             self.destroyed
-                .extend(commands.map(|(.., command)| (was, command.tag)));
+                .extend(chronicle.tags(was).iter().map(|tag| (was, *tag)));
         }
         if ends == of {
             let duplicate = &mut self.nodes[process];

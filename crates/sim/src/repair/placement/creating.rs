@@ -25,11 +25,7 @@ impl Run {
         let object = self.create_unwritten(sort, "new")?;
         let group = self.placement.objects[object].group;
         self.expect("a majority founds a group", |run| {
-            run.oracle
-                .steps
-                .state
-                .origins
-                .contains_key(&group_id(group))
+            run.registry().origins.contains_key(&group_id(group))
         })?;
         Ok((group, servers))
     }
@@ -65,15 +61,12 @@ impl Run {
         self.heal();
         self.start(late)?;
         self.expect("a late server gets its vote", |run| run.is_whole(group))?;
-        let apart =
-            |loner| Vec::from_iter((0..crate::repair::MACHINES).map(|id| usize::from(id == loner)));
-        self.groups[group].network.divide(&apart(stale));
+        self.groups[group].network.isolate(&[stale]);
         self.groups[group].refresh_links();
         self.pass(NOTICED)?;
         self.expect_writes(&[group])?;
         self.wipe(late);
-        self.groups[group].network.heal();
-        self.groups[group].network.divide(&apart(current));
+        self.groups[group].network.isolate(&[current]);
         self.groups[group].refresh_links();
         self.start(late)?;
         self.pass(4 * NOTICED)?;

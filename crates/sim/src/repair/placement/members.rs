@@ -7,7 +7,7 @@ use {
         queue::{Nanos, SECOND},
         repair::{
             Checked, REGISTRY, Run,
-            server::{digest, group_id, index},
+            server::{digest, group_id, index, lineage_id},
             survey::Surveyed,
         },
     },
@@ -279,13 +279,7 @@ impl Run {
                 .as_ref()
                 .expect("the member is open");
             member.surveyed = self.survey(id, *group, core, &member.surveyed, &member.holders);
-            member.root = u64::from_le_bytes(
-                *core
-                    .origin()
-                    .0
-                    .first_chunk()
-                    .expect("a lineage has 32 bytes"),
-            );
+            member.root = lineage_id(core.origin());
         }
         self.process_mut(id).members.all = all;
     }

@@ -16,7 +16,7 @@ use {
     crate::{failure::Failure, queue::Nanos, run::Options, trace::Trace},
     core::ops::Range,
     mosaik_protocol::consensus::Member,
-    mosaik_state::cluster::planner::{Inventory, Placing, Timers, View},
+    mosaik_state::cluster::planner::{Inventory, Placing},
     objects::Object,
     std::collections::BTreeMap,
 };
@@ -65,14 +65,6 @@ impl Run {
     pub(super) fn gather(&mut self, id: usize) -> Inventory {
         let linked = self.running().filter(|other| self.is_linked(id, *other));
         self.inventory(id, linked.collect::<Vec<_>>())
-    }
-
-    pub(super) fn place(&self, view: &View<'_>, timers: &Timers, inventory: &Inventory) -> Placing {
-        view.place(
-            timers,
-            inventory,
-            Some(super::server::group_id(self.groups.len())),
-        )
     }
 
     /// Writes a value that is slow to transfer, through any member of any object.

@@ -122,15 +122,7 @@ impl Run {
     }
 
     fn add_object(&mut self, sort: Sort, name: &str) -> Checked<usize> {
-        let logs: Vec<_> = self
-            .oracle
-            .steps
-            .state
-            .logs
-            .all
-            .keys()
-            .map(group_of)
-            .collect();
+        let logs: Vec<_> = self.registry().logs.all.keys().map(group_of).collect();
         let group = match self.rng.pick(&logs) {
             Some(log) if sort == Sort::Topic => *log,
             _ => self.add_group()?,

@@ -3,12 +3,14 @@
 use {
     super::objects::group_of,
     crate::{
-        invariants::node_name,
+        invariants::node_names,
+        node::Node,
         queue::{Nanos, SECOND},
         repair::{
             Checked, Run,
             oracle::NOTICED,
             server::{digest, group_id, index},
+            steps::new_reason,
         },
     },
     mosaik_primitives::Digest,
@@ -27,7 +29,7 @@ const STALL_NOTICED: Nanos = 20 * SECOND;
 impl Run {
     /// Returns the groups that the registry lists.
     pub(super) fn listed_groups(&self) -> Vec<usize> {
-        let state = &self.oracle.steps.state;
+        let state = self.registry();
         let is_listed =
             |id: Digest| state.descriptions.contains_key(&id) || state.logs.all.contains_key(&id);
         self.object_groups()
@@ -36,13 +38,15 @@ impl Run {
     }
 
     pub(super) fn holders(&self, group: usize) -> Vec<usize> {
-        self.oracle
-            .steps
-            .state
+        self.registry()
             .holders(&group_id(group))
             .iter()
             .map(index)
             .collect()
+    }
+
+    fn bytes_in(&self, group: usize) -> u64 {
+        self.objects_in(group).map(|(_, object)| object.bytes).sum()
     }
 
     /// Returns whether a server's disk has a group's log and all its bytes.
@@ -57,17 +61,15 @@ impl Run {
     }
 
     pub(in crate::repair) fn describe_placement(&self) -> impl Iterator<Item = String> {
-        let names =
-            |servers: &mut dyn Iterator<Item = usize>| servers.map(node_name).collect::<String>();
         let groups = self.listed_groups().into_iter().map(move |group| {
             let all = || 0..self.servers.len();
             format!(
                 "group {group} with {} MiB: {} hold it, {} vote, {} have a copy, and {} are complete",
-                self.objects_in(group).map(|(_, object)| object.bytes).sum::<u64>() >> 20,
-                names(&mut self.holders(group).into_iter()),
-                names(&mut self.voters(group)),
-                names(&mut all().filter(|id| self.servers[*id].copies.contains(&group))),
-                names(&mut all().filter(|id| self.is_complete(*id, group))),
+                self.bytes_in(group) >> 20,
+                node_names(self.holders(group)),
+                node_names(self.voters(group)),
+                node_names(all().filter(|id| self.servers[*id].copies.contains(&group))),
+                node_names(all().filter(|id| self.is_complete(*id, group))),
             )
         });
         groups.chain(
@@ -80,20 +82,10 @@ impl Run {
 
     pub(in crate::repair) fn judge_objects(&mut self) -> Checked {
         for group in self.object_groups() {
-            if self.groups[group]
-                .nodes
-                .iter()
-                .any(crate::node::Node::leads)
-            {
+            if self.groups[group].nodes.iter().any(Node::leads) {
                 self.placement.led_at.insert(group, self.now());
             }
-            if self
-                .oracle
-                .steps
-                .state
-                .origins
-                .contains_key(&group_id(group))
-            {
+            if self.registry().origins.contains_key(&group_id(group)) {
                 let now = self.now();
                 self.placement.founded_at.entry(group).or_insert(now);
             }
@@ -117,7 +109,7 @@ impl Run {
 
     /// Returns whether a group's object is unwritten, or was created in the last ten seconds.
     pub(in crate::repair) fn is_new(&self, group: usize) -> bool {
-        let objects = &self.oracle.steps.state.directory.objects;
+        let objects = &self.registry().directory.objects;
         objects.get(&group_id(group)).is_some_and(|object| {
             object.standing == Standing::Unwritten || self.wall_clock() < object.created_at + 10_000
         })
@@ -152,13 +144,8 @@ impl Run {
     pub(in crate::repair) fn judge_placing(&mut self, before: &State, wall_clock: u64) -> Checked {
         (self.placement.steps, self.placement.plan) = (self.placement.steps + 1, None);
         let after = &self.oracle.steps.state;
-        let logged = after
-            .roster
-            .steps
-            .back()
-            .filter(|latest| Some(*latest) != before.roster.steps.back());
         self.require(
-            logged.is_some_and(|(_, reason)| !reason.is_empty()),
+            new_reason(before, after).is_some_and(|reason| !reason.is_empty()),
             "A3: each step is logged with its reason",
         )?;
         self.require(
@@ -223,8 +210,7 @@ impl Run {
 
     fn has_lost_disk_of(&self, id: usize, group: usize) -> bool {
         let mut wiped = self.groups[group].wiped.iter();
-        self.servers[id].is_destroyed
-            || wiped.any(|member| index(&Digest::from_bytes(member.peer.0)) == id)
+        self.servers[id].is_destroyed || wiped.any(|member| Node::of_key(member.peer) == id)
     }
 
     /// Returns how many of these servers, other than `leaving`, are in the location of `id`.
@@ -240,7 +226,7 @@ impl Run {
         servers.iter().filter(is_near).count()
     }
 
-    fn stays(&self, id: usize) -> bool {
+    pub(in crate::repair) fn stays(&self, id: usize) -> bool {
         self.runs(id) && !self.is_leaving(id) && !self.is_failing(id)
     }
 
@@ -255,7 +241,7 @@ impl Run {
 
     /// Returns whether a plan since `since` has found nothing to do, and the copies are where it says.
     fn is_at_rest(&self, since: Nanos) -> bool {
-        let state = &self.oracle.steps.state;
+        let state = self.registry();
         let is_planned = |(at, plan): &(Nanos, mosaik_state::cluster::planner::Placing)| {
             *at > since && plan.decision == Decision::Steady
         };
@@ -298,7 +284,7 @@ impl Run {
                 break;
             }
         }
-        if self.oracle.steps.state.is_spread() {
+        if self.registry().is_spread() {
             self.listed_groups()
                 .into_iter()
                 .try_for_each(|group| self.judge_spread(group))?;
@@ -307,16 +293,8 @@ impl Run {
     }
 
     fn judge_spread(&self, group: usize) -> Checked {
-        let (state, groups, holders) = (
-            &self.oracle.steps.state,
-            self.listed_groups(),
-            self.holders(group),
-        );
-        let size = |group: usize| {
-            self.objects_in(group)
-                .map(|(_, object)| object.bytes)
-                .sum::<u64>()
-        };
+        let (state, groups, holders) = (self.registry(), self.listed_groups(), self.holders(group));
+        let size = |group: usize| self.bytes_in(group);
         let held = |id: usize| {
             groups
                 .iter()

@@ -80,7 +80,7 @@ impl Run {
                     self.random_bytes(),
                 );
                 let Object { id, group, .. } = self.placement.objects[object as usize];
-                if self.is_whole(group) && self.oracle.steps.state.descriptions.contains_key(&id) {
+                if self.is_whole(group) && self.registry().descriptions.contains_key(&id) {
                     self.resize(object as usize, bytes);
                 }
             }
@@ -166,7 +166,7 @@ impl Run {
         self.grow_to(self.copies + 3, |_| 0)?;
         self.pass(30 * SECOND)?;
         self.require(
-            self.oracle.steps.state.is_spread(),
+            self.registry().is_spread(),
             "A1: data spreads beside a full server",
         )?;
         (self.servers[full].disk_bytes, self.replace_after) = (self.disk_bytes, 20 * SECOND);
@@ -204,12 +204,8 @@ impl Run {
             self.signal(id);
         }
         for _ in 0..servers.len() {
-            let has_ended = |run: &Self, id: usize| !run.runs(id) && !run.servers[id].is_destroyed;
-            self.expect("a stopping server ends", |run| {
-                servers.iter().any(|id| has_ended(run, *id))
-            })?;
-            let id = servers.iter().find(|id| has_ended(self, **id));
-            self.destroy(*id.expect("a process has ended"));
+            let id = self.expect_end(&servers)?;
+            self.destroy(id);
         }
         self.expect_health()
     }
@@ -276,7 +272,7 @@ impl Run {
         let new = self.add(Kind::Sound)?;
         self.servers[new].copy_time = 3_600 * SECOND;
         self.expect("a new server is admitted", |run| {
-            run.oracle.steps.state.is_in_service(&digest(new))
+            run.registry().is_in_service(&digest(new))
         })?;
         self.order(&Amendment::Retire(digest(old)))?;
         let holds = |run: &Self, id| {
@@ -304,7 +300,7 @@ impl Run {
                 .count()
         };
         let zone = (0..zones).min_by_key(voters).expect("there are zones");
-        let (stalled, working): (Vec<_>, Vec<_>) =
+        let (mut stalled, working): (Vec<_>, Vec<_>) =
             self.listed_groups().into_iter().partition(|group| {
                 self.holders(*group)
                     .iter()
@@ -324,12 +320,8 @@ impl Run {
             "are missing",
             "the copies of \"",
         ])?;
-        for group in stalled
-            .iter()
-            .copied()
-            .filter(|group| self.objects_in(*group).next().is_some())
-            .collect::<Vec<_>>()
-        {
+        stalled.retain(|group| self.objects_in(*group).next().is_some());
+        for group in stalled {
             let absent = self
                 .holders(group)
                 .into_iter()
@@ -356,7 +348,7 @@ impl Run {
         let old = self.spread_to(count, |id| id)?[0];
         self.destroy(old);
         self.expect("a host that no object misses is forgotten", |run| {
-            !run.oracle.steps.state.is_in_service(&digest(old))
+            !run.registry().is_in_service(&digest(old))
         })?;
         self.expect_health()?;
         self.require_no_problem()
@@ -499,7 +491,7 @@ impl Run {
         let survivor = self.listed()[0];
         self.groups[REGISTRY].copy(survivor);
         // The backup must have every log, because the library alone finds the others again.
-        let logs = self.oracle.steps.state.logs.all.len();
+        let logs = self.registry().logs.all.len();
         for object in 0..self.placement.objects.len() {
             if self.placement.objects[object].name.starts_with("topic") {
                 self.resize(object, 0);
@@ -508,7 +500,7 @@ impl Run {
         let count = self.size().max(7);
         self.spread_to(count, |_| 0)?;
         self.require(
-            self.oracle.steps.state.logs.all.len() == logs,
+            self.registry().logs.all.len() == logs,
             "an empty log is not split",
         )?;
         for id in 0..count {
@@ -583,7 +575,7 @@ impl Run {
     fn steady_load(&mut self) -> Checked {
         self.spread()?;
         self.expect_repair()?;
-        let steps = self.oracle.steps.state.roster.steps.clone();
+        let steps = self.registry().roster.steps.clone();
         for _ in 0..10 {
             self.pass(60_000 * MILLI)?;
             for object in 0..self.placement.objects.len() {
@@ -591,7 +583,7 @@ impl Run {
             }
         }
         self.require(
-            steps == self.oracle.steps.state.roster.steps,
+            steps == self.registry().roster.steps,
             "A3: a healthy cluster with a steady load takes no steps",
         )?;
         self.expect_health()
@@ -659,9 +651,7 @@ impl Run {
     /// Grows the cluster until it is at rest, and returns its servers in a random order.
     fn spread_to(&mut self, count: usize, zone: impl Fn(usize) -> usize) -> Checked<Vec<usize>> {
         self.grow_to(count, zone)?;
-        self.expect("a new server becomes ready", |run| {
-            run.running().all(|id| run.process(id).is_ready)
-        })?;
+        self.expect("a new server becomes ready", Self::are_all_ready)?;
         self.expect_rest()?;
         let mut servers: Vec<_> = self.running().collect();
         self.rng.shuffle(&mut servers);
@@ -721,7 +711,7 @@ impl Run {
             "with as many servers as copies, each holds everything",
             |run| {
                 let is_everywhere = |group| {
-                    run.oracle.steps.state.placed(&group_id(group)).is_none() && run.is_whole(group)
+                    run.registry().placed(&group_id(group)).is_none() && run.is_whole(group)
                 };
                 staying > run.copies || run.listed_groups().into_iter().all(is_everywhere)
             },
