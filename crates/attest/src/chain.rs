@@ -34,6 +34,12 @@ fn signed_parts(der: &[u8]) -> Option<(&[u8], &[u8])> {
     Some((message, signature.raw_bytes()))
 }
 
+/// Encodes a chain of DER certificates in PEM.
+pub(crate) fn to_pem(certificates: &[&[u8]]) -> String {
+    let block = |der: &&[u8]| pem::Pem::new("CERTIFICATE", *der);
+    pem::encode_many(&certificates.iter().map(block).collect::<Vec<_>>())
+}
+
 fn moment(time: Time) -> DateTime<Utc> {
     DateTime::from(time.to_system_time())
 }

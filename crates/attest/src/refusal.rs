@@ -219,6 +219,11 @@ pub enum Refusal {
     Other(String),
 }
 
+/// Returns [`Refusal::Malformed`] with this text.
+pub(crate) fn malformed(what: impl Into<String>) -> Refusal {
+    Refusal::Malformed(what.into())
+}
+
 impl Refusal {
     /// Returns the metric label for this kind of refusal.
     pub const fn label(&self) -> &'static str {

@@ -1,7 +1,7 @@
 //! [`Statement`]: binds a ticket's evidence to a peer, a network and a validity period.
 
 use {
-    crate::{Platform, Refusal},
+    crate::{Platform, Refusal, refusal::malformed},
     chrono::{DateTime, Utc},
     mosaik_primitives::Digest,
     ring::digest::{SHA512, digest},
@@ -129,7 +129,6 @@ impl Statement {
     }
 
     pub(crate) fn decode(bytes: &[u8; Self::BYTES]) -> Result<Self, Refusal> {
-        let malformed = |what: &str| Refusal::Malformed(what.to_owned());
         let (peer, rest) = bytes.split_first_chunk::<32>().expect("length is fixed");
         let (network, rest) = rest.split_first_chunk::<32>().expect("length is fixed");
         let (times, origin) = rest.as_chunks::<8>();

@@ -1,7 +1,7 @@
 //! [`Ticket`]: the encoding of evidence and its statement in a discovery entry.
 
 use {
-    crate::{Refusal, Statement},
+    crate::{Refusal, Statement, refusal::malformed},
     core::fmt,
     mosaik_primitives::Digest,
 };
@@ -105,7 +105,6 @@ impl Ticket {
 
     /// Decodes the output of [`Ticket::encode`].
     pub fn decode(bytes: &[u8]) -> Result<Self, Refusal> {
-        let malformed = |what: &str| Refusal::Malformed(what.to_owned());
         let Some((&[version, tag], rest)) = bytes.split_first_chunk::<2>() else {
             return Err(malformed("the ticket is too short"));
         };

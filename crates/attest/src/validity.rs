@@ -12,6 +12,21 @@ const MAX_CLOCK_SKEW: TimeDelta = TimeDelta::minutes(5);
 /// Intel publishes for verifying quotes (collateral).
 pub const MAX_LIFETIME: TimeDelta = TimeDelta::days(30);
 
+/// Checks that collateral which is valid from `starts` to `ends` is so at `now`.
+pub(crate) fn check_period(
+    starts: DateTime<Utc>,
+    ends: DateTime<Utc>,
+    now: DateTime<Utc>,
+) -> Result<(), Refusal> {
+    if now < starts {
+        return Err(Refusal::CollateralFromTheFuture(starts));
+    }
+    if now > ends {
+        return Err(Refusal::CollateralExpired(ends));
+    }
+    Ok(())
+}
+
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Validity {
     pub(crate) max_age: Option<TimeDelta>,

@@ -2,7 +2,7 @@
 
 use {
     super::{Product, SigningKey, certificates},
-    crate::{Refusal, chain::Certificate},
+    crate::{Refusal, chain::Certificate, refusal::malformed},
     chrono::{DateTime, Utc},
     mosaik_primitives::Digest,
     ring::signature::RSA_PSS_2048_8192_SHA384,
@@ -44,9 +44,8 @@ impl Authorities {
     pub fn test(product: Product, root: &[u8], authority: &[u8]) -> Result<Self, Refusal> {
         let chain = Certificate::read(root).zip(Certificate::read(authority));
         let chain = chain.filter(|(root, authority)| is_issued_by(authority, root));
-        let (root, authority) = chain.ok_or_else(|| {
-            Refusal::Malformed("expected a test root and an authority that it has signed".into())
-        })?;
+        let (root, authority) = chain
+            .ok_or_else(|| malformed("expected a test root and an authority that it has signed"))?;
         tracing::warn!(
             root = %Digest::from_parts(&[root.der()]),
             "a TEST ROOT is trusted for attestation: anyone with its key can forge any evidence"
@@ -80,10 +79,9 @@ impl Authorities {
             }
         }
         if self.vlek.len() == before {
-            return Err(Refusal::Malformed(
+            return Err(malformed(
                 "no certificate is an authority for VLEKs that a trusted root has signed; \
-                 AMD's key service has it at vlek/v1/PRODUCT/cert_chain"
-                    .into(),
+                 AMD's key service has it at vlek/v1/PRODUCT/cert_chain",
             ));
         }
         Ok(self)

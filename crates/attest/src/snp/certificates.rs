@@ -1,7 +1,7 @@
 //! Finds certificates in the forms in which hosts, AMD and people supply them.
 
 use {
-    crate::{Refusal, chain::Certificate},
+    crate::{Refusal, chain::Certificate, refusal::malformed},
     mosaik_primitives::text,
     x509_cert::der::{Reader, SliceReader},
 };
@@ -15,7 +15,6 @@ const ENTRY_BYTES: usize = 16 + 4 + 4;
 
 /// Reads one DER certificate, PEM certificates, or a host's certificate table.
 pub(super) fn read(bytes: &[u8]) -> Result<Vec<Certificate>, Refusal> {
-    let malformed = |what: &str| Refusal::Malformed(what.to_owned());
     if bytes.len() > MAX_BYTES {
         return Err(malformed("the certificates exceed 64 KiB"));
     }

@@ -2,7 +2,7 @@
 
 use {
     super::{Product, certificates},
-    crate::{Refusal, chain::Certificate},
+    crate::{Refusal, chain::Certificate, refusal::malformed},
     chrono::{DateTime, Utc},
     ring::signature::{ECDSA_P384_SHA384_FIXED, UnparsedPublicKey},
 };
@@ -63,7 +63,6 @@ impl Firmware {
 impl Report {
     /// Parses evidence, which is a report followed by a DER certificate.
     pub fn parse(evidence: &[u8]) -> Result<Self, Refusal> {
-        let malformed = |what: &str| Refusal::Malformed(what.to_owned());
         let Some((report, certificate)) = evidence.split_first_chunk() else {
             return Err(malformed("the report is too short"));
         };

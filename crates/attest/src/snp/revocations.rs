@@ -5,6 +5,7 @@ use {
     crate::{
         Refusal,
         chain::{Certificate, RevocationList},
+        validity::check_period,
     },
     chrono::{DateTime, Utc},
     core::fmt,
@@ -115,18 +116,8 @@ impl List {
             number: content.number().unwrap_or_default(),
             content,
         };
-        list.check_time(now)?;
+        check_period(list.starts, list.ends, now)?;
         Ok(list)
-    }
-
-    fn check_time(&self, now: DateTime<Utc>) -> Result<(), Refusal> {
-        if now < self.starts {
-            return Err(Refusal::CollateralFromTheFuture(self.starts));
-        }
-        if now > self.ends {
-            return Err(Refusal::CollateralExpired(self.ends));
-        }
-        Ok(())
     }
 
     fn validate(
@@ -134,7 +125,7 @@ impl List {
         authority: &Certificate,
         now: DateTime<Utc>,
     ) -> Result<DateTime<Utc>, Refusal> {
-        self.check_time(now)?;
+        check_period(self.starts, self.ends, now)?;
         if self.content.revokes(authority) {
             return Err(Refusal::AuthorityRevoked);
         }

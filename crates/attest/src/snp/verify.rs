@@ -2,7 +2,7 @@
 
 use {
     super::{Authorities, Firmware, Product, Report, Requirements, RevocationLists, SigningKey},
-    crate::{Refusal, chain::Certificate},
+    crate::{Refusal, chain::Certificate, refusal::malformed},
     chrono::{DateTime, Utc},
     x509_cert::der::{Decode, asn1::AnyRef},
 };
@@ -84,9 +84,8 @@ impl Authorities {
         requirements: &Requirements,
         lists: Option<&RevocationLists>,
     ) -> Result<(Claims, Option<DateTime<Utc>>), Refusal> {
-        let certificate = Certificate::read(report.certificate()).ok_or_else(|| {
-            Refusal::Malformed("the processor's certificate cannot be read".into())
-        })?;
+        let certificate = Certificate::read(report.certificate())
+            .ok_or_else(|| malformed("the processor's certificate cannot be read"))?;
         let (product, issuer) = self.issuer(&certificate, report.signing_key(), now)?;
         if !certificate.is_valid_at(now) {
             return Err(Refusal::CertificateExpired);

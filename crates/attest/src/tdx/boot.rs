@@ -90,10 +90,7 @@ fn program_digest(file: &[u8]) -> Result<Measurement, Refusal> {
     for piece in pieces {
         hash.update(piece);
     }
-    let digest = hash.finish();
-    Ok(Measurement::new(
-        digest.as_ref().try_into().expect("SHA-384 has 48 bytes"),
-    ))
+    Ok(Measurement::from_hash(hash.finish()))
 }
 
 fn measured_pieces(file: &[u8]) -> Option<Vec<&[u8]>> {

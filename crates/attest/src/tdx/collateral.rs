@@ -4,7 +4,9 @@ use {
     super::{Family, TrustAnchor, lists::List},
     crate::{
         Refusal,
-        chain::{Certificate, RevocationList},
+        chain::{Certificate, RevocationList, to_pem},
+        refusal::malformed,
+        validity::check_period,
     },
     chrono::{DateTime, Utc},
     dcap_qvl::{QeIdentity, QuoteCollateralV3, TcbInfo},
@@ -49,10 +51,6 @@ impl Numbers {
     pub(super) const fn is_below(self, other: Self) -> bool {
         self.levels < other.levels || self.identity < other.identity
     }
-}
-
-fn malformed(what: impl Into<String>) -> Refusal {
-    Refusal::Malformed(what.into())
 }
 
 fn time(text: &str) -> Result<DateTime<Utc>, Refusal> {
@@ -194,13 +192,7 @@ impl Collateral {
     }
 
     pub(super) fn check_time(&self, now: DateTime<Utc>) -> Result<(), Refusal> {
-        if now < self.starts {
-            return Err(Refusal::CollateralFromTheFuture(self.starts));
-        }
-        if now > self.ends {
-            return Err(Refusal::CollateralExpired(self.ends));
-        }
-        Ok(())
+        check_period(self.starts, self.ends, now)
     }
 
     /// Checks that the signature of every part chains to the trust anchor.
@@ -265,8 +257,7 @@ impl Collateral {
             if !signer.is_intact() || !signer.is_valid_at(now) {
                 return Err(Refusal::CollateralSignature("its certificate is not valid"));
             }
-            let blocks = [signer.der(), root.der()].map(|der| pem::Pem::new("CERTIFICATE", der));
-            *chain = pem::encode_many(&blocks);
+            *chain = to_pem(&[signer.der(), root.der()]);
         }
         Ok(self)
     }

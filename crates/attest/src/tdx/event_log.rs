@@ -4,7 +4,7 @@ use {
     super::Measurement,
     crate::Refusal,
     mosaik_primitives::text,
-    ring::digest::{Context, SHA384},
+    ring::digest::{Context, Digest, SHA384},
     serde::{Deserialize, Serialize},
     serde_json::Value,
 };
@@ -88,9 +88,7 @@ struct Cursor<'a>(&'a [u8]);
 
 impl<'a> Cursor<'a> {
     fn take(&mut self, length: usize) -> Result<&'a [u8], Refusal> {
-        let (piece, rest) = self.0.split_at_checked(length).ok_or_else(too_short)?;
-        self.0 = rest;
-        Ok(piece)
+        self.0.split_off(..length).ok_or_else(too_short)
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], Refusal> {
@@ -235,18 +233,15 @@ impl Measurement {
         let mut context = Context::new(&SHA384);
         context.update(self.as_bytes());
         context.update(digest.as_bytes());
-        Self::new(
-            context
-                .finish()
-                .as_ref()
-                .try_into()
-                .expect("SHA-384 has 48 bytes"),
-        )
+        Self::from_hash(context.finish())
     }
 
     /// Returns the SHA-384 digest of `bytes`.
     pub fn of(bytes: &[u8]) -> Self {
-        let digest = ring::digest::digest(&SHA384, bytes);
+        Self::from_hash(ring::digest::digest(&SHA384, bytes))
+    }
+
+    pub(super) fn from_hash(digest: Digest) -> Self {
         Self::new(digest.as_ref().try_into().expect("SHA-384 has 48 bytes"))
     }
 }

@@ -77,11 +77,9 @@ fn check_issuers(certificates: &[Certificate], anchor: &TrustAnchor) -> Result<(
     let root = anchor.certificate()?;
     let (own, authority) = (&certificates[0], &certificates[1]);
     let algorithm = &ECDSA_P256_SHA256_ASN1;
-    if own.is_signed_by(authority, algorithm) && authority.is_signed_by(&root, algorithm) {
-        Ok(())
-    } else {
-        Err(Refusal::QuoteIssuer)
-    }
+    let is_issued =
+        own.is_signed_by(authority, algorithm) && authority.is_signed_by(&root, algorithm);
+    is_issued.ok_or(Refusal::QuoteIssuer)
 }
 
 fn check_certificates(
@@ -161,7 +159,7 @@ pub(super) fn check_signature(quote: &Quote) -> Result<(), Refusal> {
     let mut key = [4; 65];
     key[1..].copy_from_slice(&signatures.ecdsa_attestation_key);
     let is_signed = is_signed(&key, quote.signed(), &signatures.ecdsa_signature);
-    is_signed.then_some(()).ok_or(Refusal::Signature)
+    is_signed.ok_or(Refusal::Signature)
 }
 
 /// Returns the statuses of the processor's firmware, its TDX module and its quoting enclave.
@@ -186,13 +184,11 @@ fn statuses(quote: &Quote, collateral: &Collateral) -> Result<Vec<TcbStatus>, Re
         let level = of_module.find(|level| level.shortfall(module).is_none());
         statuses.push(level.ok_or(Refusal::BelowAllLevels)?.tcb_status);
     }
-    let enclave = collateral.identity().tcb_levels.iter();
+    let mut enclave = collateral.identity().tcb_levels.iter();
     let report = EnclaveReport::decode(&mut &quote.signatures().qe_report[..]);
     let version = report.map_or_default(|report| report.isv_svn);
-    let mut enclave = enclave.filter(|level| version >= level.tcb.isvsvn);
-    let level = enclave
-        .next()
-        .ok_or(Refusal::QuotingEnclaveTooOld(version))?;
+    let level = enclave.find(|level| version >= level.tcb.isvsvn);
+    let level = level.ok_or(Refusal::QuotingEnclaveTooOld(version))?;
     statuses.push(level.tcb_status);
     Ok(statuses)
 }

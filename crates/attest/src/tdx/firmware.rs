@@ -75,10 +75,7 @@ pub fn predict_mrtd(firmware: &[u8], order: PageOrder) -> Result<Measurement, Re
     for section in read_sections(firmware, metadata)? {
         section.measure(&mut hash, order);
     }
-    let digest = hash.finish();
-    Ok(Measurement::new(
-        digest.as_ref().try_into().expect("SHA-384 has 48 bytes"),
-    ))
+    Ok(Measurement::from_hash(hash.finish()))
 }
 
 /// Returns the offset of the TDX metadata in the image.

@@ -3,7 +3,7 @@
 
 use {
     super::{Collateral, MAX_COLLATERAL},
-    crate::Refusal,
+    crate::{Refusal, refusal::malformed},
     dcap_qvl::QuoteCollateralV3,
     mosaik_primitives::text::{decode, json_error},
     serde_json::value::RawValue,
@@ -26,10 +26,6 @@ pub struct Answers<'a> {
     pub revocations: (&'a [u8], &'a str),
     /// The root's revocation list.
     pub root_revocations: &'a [u8],
-}
-
-fn malformed(what: impl Into<String>) -> Refusal {
-    Refusal::Malformed(what.into())
 }
 
 impl Answers<'_> {

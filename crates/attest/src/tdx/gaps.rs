@@ -44,5 +44,5 @@ pub(super) fn check_rtmr0(
 ) -> Result<(), Refusal> {
     let names = |criteria: &MeasurementsCriteria| criteria.rtmr[0].is_some();
     let is_named = names(baseline) || !variants.is_empty() && variants.iter().all(names);
-    is_named.then_some(()).ok_or(Refusal::UnnamedRtmr0)
+    is_named.ok_or(Refusal::UnnamedRtmr0)
 }

@@ -46,9 +46,7 @@ impl List {
         let is_signed = RevocationList::read(&self.der).is_some_and(|list| {
             list.is_intact() && list.is_signed_by(&issuer, &ECDSA_P256_SHA256_ASN1)
         });
-        is_signed
-            .then_some(())
-            .ok_or(Refusal::CollateralSignature(what))
+        is_signed.ok_or(Refusal::CollateralSignature(what))
     }
 }
 

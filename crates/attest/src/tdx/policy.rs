@@ -345,8 +345,7 @@ impl Tdx {
         let mut variants = self.variants.iter();
         let is_open = self.variants.is_empty() || variants.any(MeasurementsCriteria::is_empty);
         if self.baseline.is_empty() && is_open {
-            let admitted = self.is_anything_admitted.then_some(());
-            return admitted.ok_or(Refusal::NoCriteria);
+            return self.is_anything_admitted.ok_or(Refusal::NoCriteria);
         }
         if !self.allows_unnamed_stages && !self.is_anything_admitted {
             gaps::check_stages(&self.baseline, &self.variants)?;

@@ -2,7 +2,7 @@
 
 use {
     super::{Family, Measurement, Measurements, TrustAnchor, explain},
-    crate::{MAX_EVIDENCE, Refusal, chain::Certificate},
+    crate::{MAX_EVIDENCE, Refusal, chain::Certificate, refusal::malformed},
     dcap_qvl::{
         INTEL_QE_VENDOR_ID,
         intel::{PckExtension, parse_pck_extension},
@@ -35,15 +35,14 @@ impl Quote {
     pub fn parse(bytes: &[u8]) -> Result<Self, Refusal> {
         if bytes.is_empty() {
             let why = format!("the quote is empty; {}", crate::tsm::NEEDS_SERVICE);
-            return Err(Refusal::Malformed(why));
+            return Err(malformed(why));
         }
         if bytes.len() > MAX_EVIDENCE {
             return Err(Refusal::TooLarge(bytes.len()));
         }
-        let malformed = |what: &str| Refusal::Malformed(what.to_owned());
         let parse = |bytes: &[u8]| {
             let parsed = dcap_qvl::quote::Quote::parse(bytes);
-            parsed.map_err(|why| Refusal::Malformed(format!("invalid quote: {why:#}")))
+            parsed.map_err(|why| malformed(format!("invalid quote: {why:#}")))
         };
         // Re-encode and parse again to remove padding, which can also occur inside the quote.
         let bytes = parse(bytes)?.encode();
@@ -135,7 +134,7 @@ impl Quote {
     pub(super) fn processor(&self) -> Result<(PckExtension, Vec<u8>), Refusal> {
         let certificates = self.certificates()?;
         let processor = parse_pck_extension(certificates[0].der())
-            .map_err(|_| Refusal::Malformed("invalid SGX extension in the certificate".into()))?;
+            .map_err(|_| malformed("invalid SGX extension in the certificate"))?;
         Ok((processor, certificates[0].issuer().unwrap_or_default()))
     }
 
@@ -160,7 +159,6 @@ impl Quote {
 
     /// Returns the processor's certificate chain, leaf first.
     pub(super) fn certificates(&self) -> Result<Vec<Certificate>, Refusal> {
-        let malformed = |what: &str| Refusal::Malformed(what.to_owned());
         if self.parsed.inner_cert_type() != PEM_CHAIN {
             return Err(malformed("the quote lacks the processor's certificates"));
         }

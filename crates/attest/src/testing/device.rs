@@ -3,8 +3,7 @@
 use {
     super::{
         Vendor,
-        der::Processor,
-        vendor::{ENCLAVE_SIGNER, FAMILY, sign},
+        vendor::{ENCLAVE_SIGNER, sign},
     },
     crate::{
         KeyOrigin, Platform, Statement, Ticket,
@@ -67,15 +66,8 @@ impl Device {
             .expect("the operating system provides entropy");
         let enclave_key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
             .expect("the operating system provides entropy");
-        let mut id = [0; 16];
-        id[8..].copy_from_slice(&serial.to_be_bytes());
-        let processor = Processor {
-            id,
-            family: FAMILY,
-            firmware: 3,
-        };
         Self {
-            certificates: vendor.certify(serial, &processor, &key),
+            certificates: vendor.certify(serial, &key),
             vendor,
             serial,
             key: Arc::new(key),

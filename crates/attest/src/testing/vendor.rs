@@ -4,7 +4,7 @@ use {
     super::{CollateralServer, Device, der},
     crate::{
         Refusal,
-        chain::Certificate,
+        chain::{Certificate, to_pem},
         tdx::{Collateral, TrustAnchor},
     },
     chrono::{DateTime, SecondsFormat, TimeDelta, Utc},
@@ -31,7 +31,7 @@ use {
 };
 
 /// The processor family id (FMSPC) of simulated devices, unless the vendor sets another.
-pub(super) const FAMILY: [u8; 6] = [0x50, 0x80, 0x6f, 0, 0, 0];
+const FAMILY: [u8; 6] = [0x50, 0x80, 0x6f, 0, 0, 0];
 /// The signer identity (MRSIGNER) of the quoting enclave.
 pub(super) const ENCLAVE_SIGNER: [u8; 32] = [0xdc; 32];
 const AUTHORITY_SERIAL: u64 = 2;
@@ -48,7 +48,7 @@ const FIRMWARE: u8 = 3;
 pub struct Vendor {
     inner: Arc<Inner>,
     family: [u8; 6],
-    firmware: Option<u8>,
+    firmware: u8,
 }
 
 struct Inner {
@@ -221,7 +221,7 @@ impl Vendor {
         Self {
             inner: Arc::new(inner),
             family: FAMILY,
-            firmware: None,
+            firmware: FIRMWARE,
         }
     }
 
@@ -239,7 +239,7 @@ impl Vendor {
     #[must_use]
     pub fn with_firmware(&self, firmware: u8) -> Self {
         Self {
-            firmware: Some(firmware),
+            firmware,
             ..self.clone()
         }
     }
@@ -293,21 +293,21 @@ impl Vendor {
     }
 
     /// Issues a processor certificate and returns its full chain in PEM.
-    pub(super) fn certify(&self, serial: u64, processor: &der::Processor, key: &KeyPair) -> String {
+    pub(super) fn certify(&self, serial: u64, key: &KeyPair) -> String {
         let mut params = named("A processor in software");
         params.serial_number = Some(serial.into());
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         let processor = der::Processor {
+            id: u128::from(serial).to_be_bytes(),
             family: self.family,
-            firmware: self.firmware.unwrap_or(processor.firmware),
-            ..*processor
+            firmware: self.firmware,
         };
         let extension = CustomExtension::from_oid_content(&der::EXTENSION, processor.encode());
         params.custom_extensions.push(extension);
         let own = params
             .signed_by(key, &self.inner.authority.issuer)
             .expect(WORKS);
-        pem(&[
+        to_pem(&[
             own.der(),
             &self.inner.authority.certificate,
             &self.inner.root.certificate,
@@ -338,9 +338,9 @@ impl Vendor {
         };
         let (levels, enclave) = (levels(publication, self.family), enclave(publication));
         let sign = |text: &str| sign(publisher.issuer.key(), text.as_bytes()).to_vec();
-        let chain = pem(&[&publisher.certificate, &root.certificate]);
+        let chain = to_pem(&[&publisher.certificate, &root.certificate]);
         let published = QuoteCollateralV3 {
-            pck_crl_issuer_chain: pem(&[&authority.certificate, &root.certificate]),
+            pck_crl_issuer_chain: to_pem(&[&authority.certificate, &root.certificate]),
             root_ca_crl: revoke(authorities, root),
             pck_crl: revoke(&publication.revoked, authority),
             tcb_info_issuer_chain: chain.clone(),
@@ -353,13 +353,6 @@ impl Vendor {
         };
         Collateral::new(published).expect("the test collateral parses")
     }
-}
-
-fn pem(certificates: &[&[u8]]) -> String {
-    let blocks = certificates
-        .iter()
-        .map(|der| pem::Pem::new("CERTIFICATE", *der));
-    pem::encode_many(&blocks.collect::<Vec<_>>())
 }
 
 fn revocations(
@@ -504,12 +497,7 @@ mod tests {
         let named = [&key.public_key_raw()[1..], &enclave.qe_auth_data.data].concat();
         enclave.qe_report[320..352].copy_from_slice(digest(&SHA256, &named).as_ref());
         enclave.qe_report_signature = sign(&key, &enclave.qe_report);
-        let processor = der::Processor {
-            id: [1; 16],
-            family: FAMILY,
-            firmware: FIRMWARE,
-        };
-        enclave.certification_data.body = Data::new(vendor.certify(1, &processor, &key).into());
+        enclave.certification_data.body = Data::new(vendor.certify(1, &key).into());
         Quote::parse(&quote.encode()).unwrap()
     }
 

@@ -6,6 +6,7 @@ use {
         certificate::{Authority, extension, p384_key, version},
     },
     crate::{
+        chain::to_pem,
         snp::{Authorities, Product},
         testing::der::item,
     },
@@ -100,8 +101,7 @@ impl Vendor {
 
     /// Returns the PEM chain for [`Authorities::allow_vlek`]: the authority, then the root.
     pub fn vlek_chain(&self) -> String {
-        let chain = [&self.0.vlek.1, &self.0.root];
-        pem::encode_many(&chain.map(|der| pem::Pem::new("CERTIFICATE", der.clone())))
+        to_pem(&[&self.0.vlek.1, &self.0.root])
     }
 
     /// Creates a processor with a random id.
