@@ -492,10 +492,8 @@ impl<R: Root> ImageBuilder<R> {
                 name = format!("{name}={version}");
             }
             let package = apt.take(&name, &[], &mut files)?;
-            let firmware = files.content(FIRMWARE).ok_or_else(|| Error::Missing {
-                whose: package.clone(),
-                path: FIRMWARE.to_owned(),
-            })?;
+            let firmware = files.content(FIRMWARE);
+            let firmware = firmware.ok_or_else(|| Error::missing(&package, FIRMWARE))?;
             (firmware.to_vec(), package)
         };
         let known = [
@@ -546,10 +544,7 @@ impl<R: Root> ImageBuilder<R> {
             let busybox = package
                 .content(BUSYBOX)
                 .or(package.content("usr/bin/busybox"));
-            let busybox = busybox.ok_or_else(|| Error::Missing {
-                whose: name,
-                path: BUSYBOX.to_owned(),
-            })?;
+            let busybox = busybox.ok_or_else(|| Error::missing(&name, BUSYBOX))?;
             files.add(BUSYBOX, 0o755, Node::File(busybox.to_vec()))?;
         }
         if files.get("bin/sh").is_none() {

@@ -66,10 +66,7 @@ pub(crate) fn fetch(
                     .split(['*', ' ', '\r', '\n'])
                     .filter(|it| it.ends_with("amd64.tar.gz"));
                 let names: Vec<_> = names.take(8).collect();
-                Error::Missing {
-                    whose,
-                    path: format!("digest of {name}; it lists {names:?}"),
-                }
+                Error::missing(&whose, &format!("digest of {name}; it lists {names:?}"))
             })?
         }
     };

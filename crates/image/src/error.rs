@@ -136,6 +136,12 @@ pub enum Error {
 }
 
 impl Error {
+    /// Reports that the package, archive or machine `whose` lacks a file.
+    pub(crate) fn missing(whose: &str, path: &str) -> Self {
+        let (whose, path) = (whose.to_owned(), path.to_owned());
+        Self::Missing { whose, path }
+    }
+
     /// Returns a `map_err` closure that attaches the file's path.
     pub(crate) fn file(path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Self {
         let path = path.into();

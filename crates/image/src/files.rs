@@ -57,10 +57,7 @@ impl Files {
             } else if kind.is_hard_link() {
                 // Store hard links as copies, since the files are small.
                 let same = self.get(&target).cloned();
-                let same = same.ok_or_else(|| Error::Missing {
-                    whose: name.to_owned(),
-                    path: target,
-                })?;
+                let same = same.ok_or_else(|| Error::missing(name, &target))?;
                 self.add(&path, same.mode, same.node)?;
             } else if kind.is_file() {
                 let mut content = Vec::new();

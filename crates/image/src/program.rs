@@ -47,10 +47,8 @@ fn libraries(program: &Path) -> Result<Vec<String>, Error> {
         // A line is `name => path (address)`, `path (address)`, or the vDSO, which has no path.
         let (name, path) = line.split_once(" => ").unwrap_or((line, line));
         if path.starts_with("not found") {
-            return Err(Error::Missing {
-                whose: "this machine".to_owned(),
-                path: format!("{name}, which {} needs", program.display()),
-            });
+            let library = format!("{name}, which {} needs", program.display());
+            return Err(Error::missing("this machine", &library));
         }
         if let Some((path, _)) = path.split_once(" (").filter(|_| path.starts_with('/')) {
             libraries.push(path.to_owned());
