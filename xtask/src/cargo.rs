@@ -1,9 +1,12 @@
 //! Runs Cargo and other programs.
 
-use std::{
-    io,
-    path::Path,
-    process::{Command, Stdio},
+use {
+    serde_json::Value,
+    std::{
+        io,
+        path::Path,
+        process::{Command, Stdio},
+    },
 };
 
 /// Runs Cargo in `root` and returns its standard output.
@@ -19,6 +22,15 @@ pub(crate) fn run(root: &Path, args: &[&str]) -> Result<String, String> {
         return Err(format!("cargo {}: {cause}", args.join(" ")));
     }
     String::from_utf8(output.stdout).map_err(|error| error.to_string())
+}
+
+/// Returns the output of `cargo metadata` with one further `option`.
+pub(crate) fn metadata(root: &Path, option: &str) -> Result<Value, String> {
+    let json = run(
+        root,
+        &["metadata", "--format-version=1", option, "--locked"],
+    )?;
+    serde_json::from_str(&json).map_err(|error| error.to_string())
 }
 
 /// Returns a Cargo command that does not inherit the `xtask` package's environment variables.

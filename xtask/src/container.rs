@@ -56,10 +56,7 @@ pub(crate) fn run(root: &Path, tool: Option<&str>) -> Result<()> {
         }
     }
     // The commands that run jobs need a shell.
-    let busybox = env::split_paths(&env::var_os("PATH").unwrap_or_default())
-        .map(|it| it.join("busybox"))
-        .find(|it| it.is_file());
-    let busybox = busybox.ok_or_else(|| {
+    let busybox = testkit::programs::on_path("busybox").ok_or_else(|| {
         Error::other("the image needs `busybox`. On Debian: apt-get install busybox")
     })?;
     let tool = tool.map_or_else(

@@ -4,12 +4,7 @@ use {crate::cargo, serde_json::Value, std::path::Path};
 
 /// The names of the example programs, sorted.
 pub(crate) fn list(root: &Path) -> Result<Vec<String>, String> {
-    let metadata = cargo::run(
-        root,
-        &["metadata", "--format-version=1", "--no-deps", "--locked"],
-    )?;
-    let metadata = serde_json::from_str(&metadata).map_err(|error| error.to_string())?;
-    Ok(in_metadata(&metadata))
+    Ok(in_metadata(&cargo::metadata(root, "--no-deps")?))
 }
 
 /// Returns the program names of all packages under `examples/`, given `cargo metadata` output.

@@ -8,7 +8,7 @@ use {
         process::Command,
         time::Duration,
     },
-    testkit::{Process, piped},
+    testkit::{Process, piped, programs},
 };
 
 /// How long the guest may take to boot. This is generous because emulation is slow.
@@ -26,7 +26,7 @@ const SOURCES: &str = "TDX_IMAGE_APT_SOURCES";
 pub(crate) fn require_tools() -> Result<()> {
     let missing: Vec<_> = TOOLS
         .iter()
-        .filter(|(tool, _)| !is_installed(tool))
+        .filter(|(tool, _)| programs::on_path(tool).is_none())
         .collect();
     if !missing.is_empty() {
         let missing = missing
@@ -67,11 +67,6 @@ pub(crate) fn sources() -> Result<Option<(&'static str, String)>> {
         )));
     };
     Ok(Some((SOURCES, format!("deb {mirror} trixie main"))))
-}
-
-fn is_installed(tool: &str) -> bool {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path).any(|directory| directory.join(tool).is_file())
 }
 
 /// A virtual machine that is killed on drop.

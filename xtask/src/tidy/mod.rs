@@ -62,16 +62,7 @@ pub(crate) fn run(root: &Path) -> Result<Vec<Violation>, String> {
             "out of date; run `cargo xtask notices`",
         ));
     }
-    let metadata = cargo::run(
-        root,
-        &[
-            "metadata",
-            "--format-version=1",
-            "--all-features",
-            "--locked",
-        ],
-    )?;
-    let metadata = serde_json::from_str(&metadata).map_err(|error| error.to_string())?;
+    let metadata = cargo::metadata(root, "--all-features")?;
     let tree = [
         "tree",
         "--workspace",

@@ -113,13 +113,9 @@ fn rest_of_word(code: &str, at: usize) -> &str {
     code[at..].trim_start_matches(is_word)
 }
 
-fn line_breaks(text: &str) -> usize {
-    text.bytes().filter(|byte| *byte == b'\n').count()
-}
-
 /// Returns the one-based line number of an offset.
 pub(crate) fn line_of(text: &str, at: usize) -> usize {
-    1 + line_breaks(&text[..at])
+    1 + text[..at].matches('\n').count()
 }
 
 #[cfg(test)]
