@@ -8,6 +8,7 @@ use {
         time::Duration,
     },
     testkit::ChildGuard,
+    tokio::io::AsyncReadExt,
 };
 
 /// The process shares this one's standard error, and is killed on drop.
@@ -19,6 +20,12 @@ pub(crate) struct Child {
 /// Returns a command that runs this program.
 pub(crate) fn own_command() -> Command {
     Command::new(std::env::current_exe().expect("the executable's path is available"))
+}
+
+/// Runs in the child process: waits until stdin closes, which it does when the parent exits.
+pub(crate) async fn parent_exits() {
+    let end = tokio::io::stdin().read(&mut [0]).await;
+    assert!(matches!(end, Ok(0)), "nothing is ever written");
 }
 
 impl Child {

@@ -127,6 +127,13 @@ impl Fleet {
         Ok(fleet)
     }
 
+    /// Like [`Fleet::start`], with a new [`client`].
+    pub(crate) async fn with_client(program: Program, count: usize) -> Result<(Network, Self)> {
+        let client = client().build().await?;
+        let fleet = Self::start(&client, program, count)?;
+        Ok((client, fleet))
+    }
+
     fn boot(&self, data: PathBuf) -> Server {
         let mut command = Command::new(&self.program.path);
         command

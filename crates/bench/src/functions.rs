@@ -19,12 +19,10 @@ use {
 };
 
 pub(crate) const FIGURES: &[Benchmark] = &[
-    Figure::new(
+    Figure::latency(
         "calls-one",
         "one call after another, 64 B, from the main task",
-        "µs",
     )
-    .against("raw round trip")
     .with_goal(Goal::RatioAtMost(1.4))
     .by(|runtime, window| runtime.block_on(one_by_one(window))),
     Figure::new("calls-64", "64 waiting calls, 64 B", "calls/s").by(|runtime, window| {
@@ -156,8 +154,7 @@ async fn killed() -> f64 {
     let doomed = thread::spawn(move || {
         let runtime = Runtime::new().expect("the runtime starts");
         let held = runtime.block_on(async {
-            let node = nodes::seeded(Some(addr));
-            let node = node.build().await.expect("loopback can be bound");
+            let node = nodes::build(nodes::seeded(Some(addr))).await;
             let handler = node.functions().handler_of(WAIT);
             let handler = handler.serve(|_, _| std::future::pending());
             (node, handler.expect("the function has no other handler"))
@@ -188,7 +185,7 @@ async fn killed() -> f64 {
     let took = died.elapsed().as_secs_f64();
     drop((handler, caller));
     doomed.join().expect("the handler thread does not panic");
-    nodes::close(vec![second, hub]).await;
+    nodes::close([second, hub]).await;
     took
 }
 
@@ -217,18 +214,15 @@ async fn crowded() -> f64 {
     in_time("all are answered", join_all(calls)).await;
     let rate = CALLS as f64 / started.elapsed().as_secs_f64();
     drop((handlers, caller));
-    nodes::close(others.into_iter().chain([hub]).collect()).await;
+    nodes::close(others.into_iter().chain([hub])).await;
     rate
 }
 
 /// Counts the calls that reach a handler in another location, although both handlers have the same round trip.
 async fn nearest() -> f64 {
     let start = async |peer, place: &str| {
-        nodes::builder(peer)
-            .with_location(place.parse().expect("the location is valid"))
-            .build()
-            .await
-            .expect("loopback can be bound")
+        let place = place.parse().expect("the location is valid");
+        nodes::build(nodes::builder(peer).with_location(place)).await
     };
     let hub = start(None, "eu/a").await;
     let others = [
@@ -260,6 +254,6 @@ async fn nearest() -> f64 {
     });
     in_time("all are answered", join_all(calls)).await;
     drop((handlers, caller));
-    nodes::close(others.into_iter().chain([hub]).collect()).await;
+    nodes::close(others.into_iter().chain([hub])).await;
     strays.get() as f64
 }

@@ -10,7 +10,6 @@ use {
         network::NetworkBuilder,
         primitives::Limits,
     },
-    serde::{Deserialize, Serialize},
     std::{
         env, fs,
         future::pending,
@@ -54,8 +53,7 @@ pub(crate) fn run(end: Option<End>) -> Result<()> {
 }
 
 /// Seconds until a new node has the catalog and an answer, or bytes for a call and for an item.
-#[derive(Deserialize, Serialize)]
-struct Figures([f64; 2]);
+type Figures = [f64; 2];
 
 async fn compare() -> Result<()> {
     let round_trips = 1.0 / LONG.as_secs_f64();
@@ -79,7 +77,7 @@ async fn compare() -> Result<()> {
     ] {
         let open = measure(task, round_trip, false)?;
         let keyed = measure(task, round_trip, true)?;
-        for ((name, open), keyed) in names.into_iter().zip(open.0).zip(keyed.0) {
+        for ((name, open), keyed) in names.into_iter().zip(open).zip(keyed) {
             print(&format!("{unit} {name}"), open * scale, keyed * scale);
         }
     }
@@ -165,7 +163,7 @@ async fn connect() -> Result<Figures> {
         times[1].push(started.elapsed().as_secs_f64());
         network.close().await;
     }
-    Ok(Figures(times.map(|mut times| median_of(&mut times))))
+    Ok(times.map(|mut times| median_of(&mut times)))
 }
 
 async fn transfer() -> Result<Figures> {
@@ -184,10 +182,10 @@ async fn transfer() -> Result<Figures> {
     for _ in 0..ITEMS {
         consumer.recv().await.ok_or("the stream has ended")?;
     }
-    Ok(Figures([
+    Ok([
         (between - before) / f64::from(CALLS),
         (link_bytes()? - between) / f64::from(ITEMS),
-    ]))
+    ])
 }
 
 /// Returns the bytes that have crossed this end's link in both directions, with their IP headers.
@@ -206,9 +204,7 @@ async fn entries(admit: impl Fn(NetworkBuilder) -> NetworkBuilder) -> Result<f64
         let mut limits = Limits::DEFAULT;
         limits.crowd_above = CROWD_ABOVE;
         let tagged = discovery::Config::builder().with_tags(&*format!("team {}", number / 4));
-        let discovery = first.into_iter().fold(tagged, |config, first| {
-            config.with_bootstrap(first.local().addr())
-        });
+        let discovery = tagged.with_bootstrap(first.map(|first| first.local().addr()));
         let builder = nodes::builder(None)
             .with_limits(limits)
             .with_discovery(discovery);

@@ -68,6 +68,13 @@ pub(crate) async fn repeat<T>(
     Ok(results)
 }
 
+/// Checks the condition every `interval` until it holds.
+pub(crate) async fn until(interval: Duration, holds: impl Fn() -> bool) {
+    while !holds() {
+        tokio::time::sleep(interval).await;
+    }
+}
+
 /// Returns how long `operation` takes.
 pub(crate) async fn timed<T, E>(
     operation: impl Future<Output = core::result::Result<T, E>>,

@@ -45,7 +45,6 @@ use {
     iroh::EndpointAddr,
     report::{Benchmark, Line, Report},
     std::{path::PathBuf, process::ExitCode},
-    tokio::runtime::Runtime,
 };
 
 /// Measures mosaik. Without a command, all nodes run in this process, beside raw iroh.
@@ -181,10 +180,8 @@ impl Command {
             #[cfg(target_os = "linux")]
             Self::Linux(command) => command.run()?,
             Self::Isolated { figure } => println!("{}", measure_here(&figure)?),
-            Self::Lead { seed } => Runtime::new()?.block_on(groups::lead_until_killed(seed)),
-            Self::Fill { directory } => {
-                Runtime::new()?.block_on(collections::keep_until_killed(&directory));
-            }
+            Self::Lead { seed } => groups::lead_until_killed(seed),
+            Self::Fill { directory } => collections::keep_until_killed(&directory),
         }
         Ok(())
     }
@@ -208,17 +205,15 @@ impl LinuxCommand {
     }
 }
 
-fn measure_here(figure: &str) -> Result<f64> {
-    let runtime = Runtime::new()?;
-    match figure {
-        "group-1000" | "group-1000-idle" | "group-memory" => {
-            Ok(runtime.block_on(groups::many_here(figure)))
-        }
-        _ if figure.starts_with("collections-") => {
-            Ok(runtime.block_on(collections::large_here(figure)))
-        }
-        _ => runtime.block_on(nodes::memory_here(figure)),
-    }
+#[tokio::main]
+async fn measure_here(figure: &str) -> Result<f64> {
+    Ok(match figure {
+        "group-1000" | "group-1000-idle" | "group-memory" => groups::many_here(figure).await,
+        "idle-node" => nodes::idle_node().await,
+        "idle-subscription" => nodes::idle_subscription().await,
+        _ if figure.starts_with("collections-") => collections::large_here(figure).await,
+        _ => return Err(format!("unknown memory measurement {figure}").into()),
+    })
 }
 
 fn run_suite(arguments: &Arguments) -> Result<()> {

@@ -3,6 +3,7 @@
 use {
     crate::{child::own_command, end::job::Result, measure::memory_kib},
     core::time::Duration,
+    futures::{StreamExt, stream},
     iroh::EndpointAddr,
     mosaik::{
         Network, discovery,
@@ -10,12 +11,13 @@ use {
         primitives::Digest,
         streams::{Consumer, Producer},
     },
-    std::time::Instant,
-    tokio::task::JoinSet,
+    std::{path::Path, time::Instant},
+    tokio::{task::JoinSet, time::error::Elapsed},
 };
 
 pub(crate) const NETWORK: &str = "mosaik-bench";
 const DISCOVERY_TIMEOUT: Duration = Duration::from_mins(1);
+const MEETING_TIMEOUT: Duration = Duration::from_mins(2);
 /// Time for background work to finish before a measurement.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// Nodes started before the first memory reading, to exclude one-time allocations.
@@ -28,7 +30,51 @@ const FIRST_STREAMS: usize = 8;
 const IDLE_STREAMS: usize = 512;
 
 pub(crate) async fn start(peer: Option<&Network>) -> Network {
-    builder(peer).build().await.expect("loopback can be bound")
+    build(builder(peer)).await
+}
+
+pub(crate) async fn build(builder: NetworkBuilder) -> Network {
+    builder.build().await.expect("loopback can be bound")
+}
+
+/// Starts `count` nodes that know no peer.
+async fn start_apart(count: usize) -> Vec<Network> {
+    stream::iter(0..count).then(|_| start(None)).collect().await
+}
+
+/// Starts `count` nodes whose seed is the first of them. With a `directory`, they are durable.
+pub(crate) async fn start_seeded(count: usize, directory: Option<&Path>) -> Vec<Network> {
+    let mut nodes = Vec::new();
+    for number in 0..count {
+        let mut builder = builder(nodes.first());
+        if let Some(directory) = directory {
+            builder = builder.with_data_dir(directory.join(number.to_string()));
+        }
+        nodes.push(build(builder).await);
+    }
+    nodes
+}
+
+/// Starts `count` nodes and waits until they have all discovered each other.
+pub(crate) async fn nodes_that_know_each_other(
+    count: usize,
+    directory: Option<&Path>,
+) -> Vec<Network> {
+    let nodes = start_seeded(count, directory).await;
+    let met = meet(&nodes, MEETING_TIMEOUT).await;
+    met.expect("nodes know each other in time");
+    nodes
+}
+
+/// Waits until all `nodes` know each other, and at most `timeout` for each of them.
+async fn meet(nodes: &[Network], timeout: Duration) -> core::result::Result<(), Elapsed> {
+    for node in nodes {
+        let mut catalog = node.discovery().catalog_watch();
+        let all = catalog.wait_for(|catalog| catalog.peers_count() >= nodes.len() - 1);
+        let all = tokio::time::timeout(timeout, all).await?;
+        all.expect("the node is open");
+    }
+    Ok(())
 }
 
 pub(crate) fn builder(peer: Option<&Network>) -> NetworkBuilder {
@@ -36,13 +82,9 @@ pub(crate) fn builder(peer: Option<&Network>) -> NetworkBuilder {
 }
 
 pub(crate) fn seeded(peer: Option<EndpointAddr>) -> NetworkBuilder {
-    let mut discovery = discovery::Config::builder();
-    if let Some(peer) = peer {
-        discovery = discovery.with_bootstrap(peer);
-    }
     Network::builder(NETWORK)
         .with_preset(Preset::Isolated)
-        .with_discovery(discovery)
+        .with_discovery(discovery::Config::builder().with_bootstrap(peer))
 }
 
 /// Returns a node's `ID@ADDRESS`, which the tool and [`parse_seed`] read.
@@ -57,7 +99,7 @@ pub(crate) fn parse_seed(seed: &str) -> Result<EndpointAddr> {
     Ok(EndpointAddr::new(id.parse()?).with_ip_addr(address.parse()?))
 }
 
-pub(crate) async fn close(nodes: Vec<Network>) {
+pub(crate) async fn close(nodes: impl IntoIterator<Item = Network>) {
     for node in nodes {
         node.close().await;
     }
@@ -74,20 +116,14 @@ pub(crate) async fn starting() -> f64 {
 /// Starts `count` nodes with one bootstrap peer, then measures the seconds until all know each
 /// other.
 pub(crate) async fn complete(count: usize) -> f64 {
-    let mut nodes = vec![start(None).await];
-    while nodes.len() < count {
-        nodes.push(start(Some(&nodes[0])).await);
-    }
+    let nodes = start_seeded(count, None).await;
     until_complete(nodes, Instant::now()).await
 }
 
 /// Starts `count` nodes that know no peer. Then all dial one of them at the same moment. Measures
 /// the seconds until all know each other.
 pub(crate) async fn complete_after_dial(count: usize) -> f64 {
-    let mut nodes = Vec::new();
-    while nodes.len() < count {
-        nodes.push(start(None).await);
-    }
+    let nodes = start_apart(count).await;
     // An idle node compares catalogs less and less often, unlike one that has just started.
     tokio::time::sleep(SETTLE_TIME).await;
     let peer = nodes[0].local().addr();
@@ -100,15 +136,8 @@ pub(crate) async fn complete_after_dial(count: usize) -> f64 {
 
 /// Returns the seconds from `started` until all `nodes` know each other, and closes them.
 async fn until_complete(nodes: Vec<Network>, started: Instant) -> f64 {
-    let count = nodes.len();
-    for node in &nodes {
-        let mut catalog = node.discovery().catalog_watch();
-        let all = catalog.wait_for(|catalog| catalog.peers_count() >= count - 1);
-        match tokio::time::timeout(DISCOVERY_TIMEOUT, all).await {
-            Ok(Ok(_)) => {}
-            Ok(Err(_)) => unreachable!("the node is open"),
-            Err(_) => return DISCOVERY_TIMEOUT.as_secs_f64(),
-        }
+    if meet(&nodes, DISCOVERY_TIMEOUT).await.is_err() {
+        return DISCOVERY_TIMEOUT.as_secs_f64();
     }
     let took = started.elapsed();
     // Closing a hundred nodes one after the other takes far longer than the measurement.
@@ -132,20 +161,9 @@ pub(crate) fn memory_of(what: &str) -> f64 {
     })
 }
 
-/// Measures the resident memory per idle node or subscription in this process, in KiB.
-pub(crate) async fn memory_here(what: &str) -> Result<f64> {
-    match what {
-        "idle-node" => Ok(idle_node().await),
-        "idle-subscription" => Ok(idle_subscription().await),
-        _ => Err(format!("unknown memory measurement {what}").into()),
-    }
-}
-
-async fn idle_node() -> f64 {
-    let mut nodes = Vec::new();
-    while nodes.len() < FIRST_NODES {
-        nodes.push(start(None).await);
-    }
+/// Measures the resident memory per idle node in KiB.
+pub(crate) async fn idle_node() -> f64 {
+    let mut nodes = start_apart(FIRST_NODES).await;
     tokio::time::sleep(SETTLE_TIME).await;
     let before = resident_kib();
     for _ in 0..IDLE_NODES {
@@ -158,35 +176,29 @@ async fn idle_node() -> f64 {
 }
 
 /// Measures the memory per idle subscription in KiB, for producer and consumer together.
-async fn idle_subscription() -> f64 {
+pub(crate) async fn idle_subscription() -> f64 {
     let producing = start(None).await;
     let consuming = start(Some(&producing)).await;
     let mut open = Vec::new();
     subscribe(&producing, &consuming, FIRST_STREAMS, &mut open).await;
     tokio::time::sleep(SETTLE_TIME).await;
     let before = resident_kib();
-    subscribe(
-        &producing,
-        &consuming,
-        FIRST_STREAMS + IDLE_STREAMS,
-        &mut open,
-    )
-    .await;
+    subscribe(&producing, &consuming, IDLE_STREAMS, &mut open).await;
     tokio::time::sleep(SETTLE_TIME).await;
     let taken = resident_kib() - before;
     drop(open);
-    close(vec![consuming, producing]).await;
+    close([consuming, producing]).await;
     taken / IDLE_STREAMS as f64
 }
 
-/// Opens streams until there are `count`, and waits until each has a subscriber.
+/// Opens `count` more streams, and waits until each has a subscriber.
 async fn subscribe(
     producing: &Network,
     consuming: &Network,
     count: usize,
     open: &mut Vec<(Producer<u64>, Consumer<u64>)>,
 ) {
-    for i in open.len()..count {
+    for i in open.len()..open.len() + count {
         let stream = Digest::from(format!("mosaik-bench/idle/{i}").as_str());
         let producer = producing.streams().producer().with_stream_id(stream);
         let producer = producer.build().expect("the stream has no other producer");

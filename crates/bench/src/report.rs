@@ -49,6 +49,11 @@ impl Figure {
         }
     }
 
+    /// Describes a median time, which is compared to raw iroh's round trip.
+    pub(crate) const fn latency(name: &'static str, what: &'static str) -> Self {
+        Self::new(name, what, "µs").against("raw round trip")
+    }
+
     pub(crate) const fn against(mut self, reference: &'static str) -> Self {
         self.reference = Some(reference);
         self

@@ -74,10 +74,7 @@ pub(crate) struct Stage<D: Datum> {
 impl<D: Numbered> Stage<D> {
     /// Starts the nodes; returns when every consumer is subscribed.
     pub(crate) async fn set(consumers: usize, buffer: usize) -> Self {
-        let mut nodes = vec![nodes::start(None).await];
-        for _ in 0..consumers {
-            nodes.push(nodes::start(Some(&nodes[0])).await);
-        }
+        let nodes = nodes::start_seeded(1 + consumers, None).await;
         let others: Vec<_> = nodes[1..].iter().collect();
         let stage = Self::between(&nodes[0], &others, buffer).await;
         Self { nodes, ..stage }
@@ -134,6 +131,17 @@ impl<D: Numbered> Stage<D> {
         nodes::close(self.nodes).await;
         measured
     }
+}
+
+/// Measures the combined delivery rate of a new [`Stage`].
+pub(crate) async fn rate<D: Numbered>(
+    consumers: usize,
+    buffer: usize,
+    item: D,
+    window: Duration,
+) -> Rate {
+    let stage = Stage::set(consumers, buffer).await;
+    stage.item_rate(item, window).await
 }
 
 async fn count<D: Numbered>(mut consumer: Consumer<D>, counter: Counter) {

@@ -2,12 +2,10 @@
 
 use {
     crate::{
-        collections, functions, groups, inspection,
-        measure::Rate,
-        nodes,
+        collections, functions, groups, inspection, nodes,
         raw::{raw_rate, raw_round_trip},
         report::{Benchmark, Figure, Goal, Outcome},
-        streams::{self, Numbered, Stage},
+        streams::{self, Numbered, rate},
         structs, tickets, together, zones,
     },
     core::time::Duration,
@@ -72,25 +70,18 @@ const FIGURES: &[Benchmark] = &[
         let deliveries = runtime.block_on(rate(8, 4_096, [0.0_f64; 8], window));
         Outcome::alone(deliveries.a_second)
     }),
-    Figure::new(
-        "send-to-recv",
-        "send to recv, 64 B, from the main task",
-        "µs",
-    )
-    .against("raw round trip")
-    .with_goal(Goal::RatioAtMost(0.6))
-    .by(|runtime, window| {
-        runtime.block_on(async {
-            let raw = raw_round_trip(window).await;
-            Outcome::against(streams::send_to_recv(window).await, raw)
-        })
-    }),
-    Figure::new(
+    Figure::latency("send-to-recv", "send to recv, 64 B, from the main task")
+        .with_goal(Goal::RatioAtMost(0.6))
+        .by(|runtime, window| {
+            runtime.block_on(async {
+                let raw = raw_round_trip(window).await;
+                Outcome::against(streams::send_to_recv(window).await, raw)
+            })
+        }),
+    Figure::latency(
         "send-to-recv-task",
         "send to recv, 64 B, from a spawned task",
-        "µs",
     )
-    .against("raw round trip")
     .by(|runtime, window| {
         let raw = spawned(runtime, raw_round_trip(window));
         Outcome::against(spawned(runtime, streams::send_to_recv(window)), raw)
@@ -170,13 +161,6 @@ async fn blobs(len: usize, buffer: usize, window: Duration) -> Outcome {
 /// Measures the items per second that one consumer receives.
 async fn items<D: Numbered>(item: D, window: Duration) -> Outcome {
     Outcome::alone(rate(1, 4_096, item, window).await.a_second)
-}
-
-async fn rate<D: Numbered>(consumers: usize, buffer: usize, item: D, window: Duration) -> Rate {
-    Stage::set(consumers, buffer)
-        .await
-        .item_rate(item, window)
-        .await
 }
 
 /// Returns the subset of mosaik's QUIC settings that affects a single stream on loopback.

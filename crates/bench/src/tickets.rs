@@ -159,20 +159,27 @@ fn time_each(window: Duration, check: impl Fn()) -> Outcome {
     Outcome::alone(started.elapsed().as_secs_f64() * 1e6 / f64::from(rounds))
 }
 
+/// Returns a store with the collateral that `vendor` publishes at the time `now`.
+pub(crate) fn collateral_of(vendor: &Vendor, now: SystemTime) -> CollateralStore {
+    let store = CollateralStore::new(vendor.anchor());
+    let added = store.add(vendor.publish(&Publication::at(now.into())), now.into());
+    added.expect("the collateral is valid");
+    store
+}
+
 /// Measures a stream's rate while `PEERS` tickets are validated, and the time to validate them.
 async fn beside(window: Duration) -> (Outcome, Outcome) {
-    let vendor = Vendor::new();
-    let store = CollateralStore::new(vendor.anchor());
-    let now = SystemTime::now().into();
-    let added = store.add(vendor.publish(&Publication::at(now)), now);
-    added.expect("the collateral is valid");
+    let (vendor, now) = (Vendor::new(), SystemTime::now());
+    let store = collateral_of(&vendor, now);
     let node = nodes::start(None).await;
     let network = *node.network_id();
     let tickets: Vec<_> = (0..PEERS)
         .map(|_| {
             let peer = SecretKey::generate().public();
             // Each peer has a different simulated processor.
-            let ticket = vendor.device().ticket(*peer.as_bytes(), network, now);
+            let ticket = vendor
+                .device()
+                .ticket(*peer.as_bytes(), network, now.into());
             (peer, Ticket::new(TICKET_CLASS, ticket.into()))
         })
         .collect();

@@ -2,7 +2,6 @@
 
 use {
     crate::{
-        groups::nodes_that_know_each_other,
         load::Load,
         measure::Counter,
         nodes,
@@ -10,12 +9,11 @@ use {
     },
     core::time::Duration,
     mosaik::{
-        Bytes, Network,
-        collections::{CollectionConfig, Map, WRITER},
-        functions::{Caller, FunctionDef, Handler},
-        futures::SinkExt,
+        Bytes,
+        collections::{CollectionConfig, Map},
+        functions::FunctionDef,
+        futures::{SinkExt, future::join_all},
         groups::ConsensusConfig,
-        streams::{Consumer, Producer},
     },
     std::sync::Arc,
     tokio::sync::Mutex,
@@ -36,56 +34,34 @@ const TIMEOUT: Duration = Duration::from_mins(1);
 const ECHO: FunctionDef<Bytes, Bytes> =
     FunctionDef::with_function_id(mosaik::id!("mosaik-bench/echo"));
 
-/// Two nodes that run all three workloads, and a third that only joins the map.
-struct Stage {
-    nodes: Vec<Network>,
-    producer: Producer<Bytes>,
-    consumer: Consumer<Bytes>,
-    handler: Handler<Bytes, Bytes>,
-    caller: Caller<Bytes, Bytes>,
-    maps: Vec<Map<u64, [u64; 8], WRITER>>,
-}
-
-impl Stage {
-    async fn set() -> Self {
-        let nodes = nodes_that_know_each_other(3, None).await;
-        let producer = nodes[0].streams().producer().disconnect_lagging(false);
-        let handler = nodes[0].functions().handler_of(ECHO);
-        let handler = handler.serve(|request, _| async move { Ok(request) });
-        let consensus = ConsensusConfig::builder().with_min_voters(3).build();
-        let consensus = consensus.expect("the configuration is valid");
-        let config = CollectionConfig::default().with_consensus(consensus);
-        let map = |node| Map::writer_with_config(node, "mosaik-bench/together", config.clone());
-        let this = Self {
-            producer: producer.build().expect("the stream has no other producer"),
-            consumer: nodes[1].streams().consume(),
-            handler: handler.expect("the function has no other handler"),
-            caller: nodes[1].functions().caller_of(ECHO).build(),
-            maps: nodes.iter().map(map).collect(),
-            nodes,
-        };
-        let connected = async {
-            this.producer.when().online().await;
-            this.caller.when().online().await;
-            for map in &this.maps {
-                map.when().online().await;
-            }
-        };
-        let connected = tokio::time::timeout(TIMEOUT, connected).await;
-        connected.expect("everything is connected in time");
-        this
-    }
-}
-
+/// Two nodes run all three workloads, and a third only joins the map.
 async fn shares(window: Duration) -> f64 {
-    let Stage {
-        nodes,
-        producer,
-        consumer,
-        handler,
-        caller,
-        maps,
-    } = Stage::set().await;
+    let nodes = nodes::nodes_that_know_each_other(3, None).await;
+    let producer = nodes[0]
+        .streams()
+        .producer::<Bytes>()
+        .disconnect_lagging(false);
+    let handler = nodes[0].functions().handler_of(ECHO);
+    let handler = handler.serve(|request, _| async move { Ok(request) });
+    let handler = handler.expect("the function has no other handler");
+    let producer = producer.build().expect("the stream has no other producer");
+    let consumer = nodes[1].streams().consume::<Bytes>();
+    let caller = nodes[1].functions().caller_of(ECHO).build();
+    let consensus = ConsensusConfig::builder().with_min_voters(3).build();
+    let consensus = consensus.expect("the configuration is valid");
+    let config = CollectionConfig::default().with_consensus(consensus);
+    let map = |node| Map::writer_with_config(node, "mosaik-bench/together", config.clone());
+    let maps: Vec<Map<u64, [u64; 8]>> = nodes.iter().map(map).collect();
+    let connected = async {
+        producer.when().online().await;
+        caller.when().online().await;
+        for map in &maps {
+            map.when().online().await;
+        }
+    };
+    let connected = tokio::time::timeout(TIMEOUT, connected).await;
+    connected.expect("everything is connected in time");
+
     let producer = Arc::new(Mutex::new(producer));
     let consumer = Arc::new(Mutex::new(consumer));
     let stream = || {
@@ -131,13 +107,7 @@ async fn shares(window: Duration) -> f64 {
         alone.push(load().measure(window).await.a_second);
     }
     let together = loads.map(|load| load());
-    let [first, second, third] = &together;
-    let (first, second, third) = tokio::join!(
-        first.counter.rate(window),
-        second.counter.rate(window),
-        third.counter.rate(window)
-    );
-    let rates = [first, second, third].map(|rate| rate.a_second);
+    let rates = join_all(together.iter().map(|load| load.counter.rate(window))).await;
     for load in together {
         load.stop().await;
     }
@@ -146,6 +116,6 @@ async fn shares(window: Duration) -> f64 {
     rates
         .iter()
         .zip(alone)
-        .map(|(rate, alone)| rate / alone)
+        .map(|(rate, alone)| rate.a_second / alone)
         .sum()
 }

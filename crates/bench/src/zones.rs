@@ -2,19 +2,19 @@
 
 use {
     crate::{
-        collections::{Numbers, write_rate},
-        groups::nodes_that_know_each_other,
+        collections::{EXTENDS, INSERTS, Numbers, write_rate},
         measure::Rate,
-        nodes,
+        nodes::{self, nodes_that_know_each_other},
         report::{Benchmark, Figure, Goal, Outcome},
-        streams::Stage,
+        streams::{self, Stage},
+        tickets::collateral_of,
     },
     core::time::Duration,
     mosaik::{
         Bytes, Network,
         futures::future::join_all,
-        tdx::{CollateralStore, Measurement},
-        tee::testing::{Publication, Vendor},
+        tdx::Measurement,
+        tee::testing::Vendor,
         zones::{Image, Manifest, Member, Owner, OwnerSecret, Rules, Zone},
     },
     std::{path::Path, time::SystemTime},
@@ -36,7 +36,7 @@ pub(crate) const FIGURES: &[Benchmark] = &[
     )
     .against("outside")
     .with_goal(Goal::RatioAtLeast(0.85))
-    .by(|runtime, window| runtime.block_on(writes((64, 1), window))),
+    .by(|runtime, window| runtime.block_on(writes(INSERTS, window))),
     Figure::new(
         "zone-extend",
         "durable map of 3 in a zone, extend by 1,000",
@@ -44,7 +44,7 @@ pub(crate) const FIGURES: &[Benchmark] = &[
     )
     .against("outside")
     .with_goal(Goal::RatioAtLeast(0.85))
-    .by(|runtime, window| runtime.block_on(writes((4, 1_000), window))),
+    .by(|runtime, window| runtime.block_on(writes(EXTENDS, window))),
 ];
 
 const BUFFER: usize = 1_024;
@@ -58,12 +58,7 @@ struct Guests {
 impl Guests {
     async fn found(count: usize, directory: Option<&Path>) -> Self {
         let (vendor, secret, now) = (Vendor::new(), OwnerSecret::generate(), SystemTime::now());
-        let collateral = CollateralStore::new(vendor.anchor());
-        let published = vendor.publish(&Publication::at(now.into()));
-        collateral
-            .add(published, now.into())
-            .expect("the collateral is valid");
-        let zone = Zone::new("bench", secret.public()).with_collateral(collateral);
+        let zone = Zone::new("bench", secret.public()).with_collateral(collateral_of(&vendor, now));
         let zeros = Measurement::new([0; 48]);
         let rules =
             Rules::default().allow(Image::new("bench", zeros, zeros, zeros).with_rtmr0(zeros));
@@ -95,10 +90,7 @@ impl Guests {
 
 async fn stream(window: Duration) -> Outcome {
     let item = Bytes::from(vec![7; 1 << 10]);
-    let outside = Stage::set(1, BUFFER)
-        .await
-        .item_rate(item.clone(), window)
-        .await;
+    let outside = streams::rate(1, BUFFER, item.clone(), window).await;
     let guests = Guests::found(2, None).await;
     let stage = Stage::between(&guests.members[0], &[&guests.members[1]], BUFFER).await;
     let inside = stage.item_rate(item, window).await;

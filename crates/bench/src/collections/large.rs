@@ -2,7 +2,7 @@
 
 use {
     super::{
-        maps::{BATCH, ENTRY_BYTES, MANY, Maps, key, value, within},
+        maps::{BATCH, ENTRY_BYTES, MANY, Maps, key, value},
         writing::load,
     },
     crate::{measure::median, nodes, report::Outcome},
@@ -82,14 +82,8 @@ pub(super) async fn late(window: Duration) -> (f64, Outcome) {
     let writing = load(&maps.maps, BACKGROUND_TASKS, 1, MANY);
     let before = writing.counter.rate(window).await;
     let (started, written) = (Instant::now(), writing.counter.get());
-    let reader = maps.reader();
-    within(reader.when().online()).await;
+    let reader = maps.synced_reader(MANY).await;
     let took = started.elapsed().as_secs_f64();
-    assert_eq!(
-        reader.len() as u64,
-        MANY,
-        "an online reader has all entries"
-    );
     let meanwhile = (writing.counter.get() - written) as f64 / took;
     writing.stop().await;
     drop(reader);
@@ -134,13 +128,7 @@ pub(crate) async fn here(what: &str) -> f64 {
         let maps = Maps::open(1, 1, None).await;
         let started = Instant::now();
         maps.fill(0..count).await;
-        let reader = maps.reader();
-        within(reader.when().online()).await;
-        assert_eq!(
-            reader.len() as u64,
-            count,
-            "an online reader has all entries"
-        );
+        let _reader = maps.synced_reader(count).await;
         return started.elapsed().as_secs_f64() * 1e3;
     }
     const REPLICAS: usize = 3;

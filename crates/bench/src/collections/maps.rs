@@ -1,7 +1,10 @@
 //! Benchmark fixture: nodes that replicate one map.
 
 use {
-    crate::{groups::nodes_that_know_each_other, nodes},
+    crate::{
+        load::until,
+        nodes::{self, nodes_that_know_each_other},
+    },
     core::time::Duration,
     mosaik::{
         Bytes, Network,
@@ -58,35 +61,31 @@ impl Maps {
         let nodes = nodes_that_know_each_other(writers + others, directory).await;
         let open = |node| Numbers::writer_with_config(node, "bench", config(writers));
         let maps: Vec<_> = nodes.iter().take(writers).map(open).collect();
-        let this = Self { nodes, maps };
-        for map in &this.maps {
+        for map in &maps {
             within(map.when().online()).await;
         }
         let is_settled = |map: &Numbers| {
             let status = map.status();
             status.leader.is_some() && status.voters().count() == writers
         };
-        while !this.maps.iter().all(is_settled) {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-        this
+        until(Duration::from_millis(5), || maps.iter().all(is_settled)).await;
+        Self { nodes, maps }
     }
 
     pub(super) fn leader(&self) -> &Numbers {
-        let leads = |map: &&Numbers| {
-            let at = self.maps.iter().position(|one| core::ptr::eq(one, *map));
-            let node = at.map(|at| self.nodes[at].local().id());
-            map.status().leader == node
-        };
-        self.maps
-            .iter()
-            .find(leads)
-            .expect("one of the writers leads")
+        let mut writers = self.maps.iter().zip(&self.nodes);
+        let leader = writers.find(|(map, node)| map.status().leader == Some(node.local().id()));
+        leader.expect("one of the writers leads").0
     }
 
-    pub(super) fn reader(&self) -> MapReader<u64, Bytes> {
+    /// Opens a reader on the last node, and waits until that reader has the map's `entries`.
+    pub(super) async fn synced_reader(&self, entries: u64) -> MapReader<u64, Bytes> {
         let node = self.nodes.last().expect("there are nodes");
-        Numbers::reader_with_config(node, "bench", config(self.maps.len()))
+        let reader = Numbers::reader_with_config(node, "bench", config(self.maps.len()));
+        within(reader.when().online()).await;
+        let len = reader.len() as u64;
+        assert_eq!(len, entries, "an online reader has all entries");
+        reader
     }
 
     /// Inserts the entries with these indices and waits until all writers have them.

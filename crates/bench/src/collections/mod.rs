@@ -6,9 +6,12 @@ mod restart;
 mod writing;
 
 use crate::report::{Benchmark, Figure, Goal, Outcome};
+use writing::on_three_nodes;
 pub(crate) use {
-    large::here as large_here, maps::Numbers, restart::keep_until_killed,
-    writing::rate as write_rate,
+    large::here as large_here,
+    maps::Numbers,
+    restart::keep_until_killed,
+    writing::{EXTENDS, INSERTS, rate as write_rate},
 };
 
 pub(crate) const FIGURES: &[Benchmark] = &[
@@ -17,19 +20,19 @@ pub(crate) const FIGURES: &[Benchmark] = &[
         "map of 3 writers' nodes, 64 waiting insert of 64 B",
         "entries/s",
     )
-    .by(|runtime, window| runtime.block_on(writing::inserts(false, window))),
+    .by(|runtime, window| runtime.block_on(on_three_nodes(INSERTS, false, window))),
     Figure::new(
         "collections-insert-leader",
         "the same, all of them at the leader",
         "entries/s",
     )
-    .by(|runtime, window| runtime.block_on(writing::inserts(true, window))),
+    .by(|runtime, window| runtime.block_on(on_three_nodes(INSERTS, true, window))),
     Figure::new(
         "collections-extend",
         "map of 3 writers' nodes, extend by 1,000",
         "entries/s",
     )
-    .by(|runtime, window| runtime.block_on(writing::extends(window))),
+    .by(|runtime, window| runtime.block_on(on_three_nodes(EXTENDS, true, window))),
     Figure::new(
         "collections-get",
         "get, 1,000,000 entries, while 50,000 a second are written",

@@ -2,12 +2,11 @@
 
 use {
     super::maps::{MANY, Maps, key, value, within},
-    crate::child::{Child, own_command},
+    crate::child::{Child, own_command, parent_exits},
     std::{
         path::Path,
         time::{Duration, Instant},
     },
-    tokio::io::AsyncReadExt,
 };
 
 const WRITERS: usize = 3;
@@ -31,12 +30,11 @@ pub(super) async fn restarting() -> f64 {
 }
 
 /// Runs in the child process: fills a durable map, then waits until killed or stdin closes.
+#[tokio::main]
 pub(crate) async fn keep_until_killed(directory: &Path) {
     let maps = Maps::open(WRITERS, 0, Some(directory)).await;
     maps.fill(0..MANY).await;
     println!("filled");
-    // Stdin closes when the parent process exits.
-    let end = tokio::io::stdin().read(&mut [0]).await;
-    assert!(matches!(end, Ok(0)), "nothing is ever written");
+    parent_exits().await;
     within(maps.close()).await;
 }

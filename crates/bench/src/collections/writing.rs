@@ -15,8 +15,9 @@ use {
     },
 };
 
-const CONCURRENCY: usize = 64;
-const BATCHES: usize = 4;
+/// The loads, each as the number of writer tasks and the number of entries per call.
+pub(crate) const INSERTS: (usize, u64) = (64, 1);
+pub(crate) const EXTENDS: (usize, u64) = (4, BATCH);
 const WATCHERS: usize = 4;
 
 /// Spawns `tasks` writers, assigned to `maps` round-robin, and counts their entries. They write
@@ -47,7 +48,11 @@ pub(crate) async fn rate(maps: &[Numbers], (tasks, each): (usize, u64), window: 
 
 /// Measures the entries written per second to a map on three nodes. `what` holds the number of
 /// writer tasks and the number of entries per call.
-async fn on_three_nodes(what: (usize, u64), at_leader: bool, window: Duration) -> Outcome {
+pub(super) async fn on_three_nodes(
+    what: (usize, u64),
+    at_leader: bool,
+    window: Duration,
+) -> Outcome {
     let maps = Maps::open(3, 0, None).await;
     let writers = if at_leader {
         vec![maps.leader().clone()]
@@ -60,19 +65,11 @@ async fn on_three_nodes(what: (usize, u64), at_leader: bool, window: Duration) -
     Outcome::alone(rate.a_second)
 }
 
-pub(super) async fn inserts(at_leader: bool, window: Duration) -> Outcome {
-    on_three_nodes((CONCURRENCY, 1), at_leader, window).await
-}
-
-pub(super) async fn extends(window: Duration) -> Outcome {
-    on_three_nodes((BATCHES, BATCH), true, window).await
-}
-
 /// Measures the write rate with watchers, relative to the rate without.
 pub(super) async fn watched(window: Duration) -> Outcome {
     let maps = Maps::open(3, 0, None).await;
     // Measure without watchers first, because a map that was ever watched keeps recording changes.
-    let alone = rate(&maps.maps, (CONCURRENCY, 1), window).await;
+    let alone = rate(&maps.maps, INSERTS, window).await;
     let told = Counter::default();
     let watchers: Vec<_> = (0..WATCHERS)
         .map(|nth| {
@@ -91,7 +88,7 @@ pub(super) async fn watched(window: Duration) -> Outcome {
             })
         })
         .collect();
-    let watched = rate(&maps.maps, (CONCURRENCY, 1), window).await;
+    let watched = rate(&maps.maps, INSERTS, window).await;
     assert_ne!(told.get(), 0, "no watcher received a change");
     abort(watchers).await;
     maps.close().await;

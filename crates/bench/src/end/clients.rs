@@ -9,7 +9,6 @@ use {
         Bytes, CollectionConfig, Network,
         collections::{Error, Map, Update},
         futures::{StreamExt, future::try_join_all},
-        network::Preset,
     },
     std::time::{Duration, Instant},
 };
@@ -77,11 +76,7 @@ async fn watch(network: &Network, job: &Job) -> Result<Duration> {
     let open = |node: &Network| Map::<String, Bytes>::client(node, "compare");
     let (mut nodes, mut watches) = (Vec::new(), Vec::new());
     for _ in 0..NODES {
-        let node = Network::builder(*network.network_id())
-            .with_preset(Preset::Isolated)
-            .build()
-            .await?;
-        node.discovery().dial(network.local().addr()).await;
+        let node = super::node_beside(network).await?;
         for _ in 0..WATCHERS_PER_NODE {
             let mut watch = open(&node).changes_with_prefix("watched/");
             watch.next().await.ok_or("a watch has ended")??;

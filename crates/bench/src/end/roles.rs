@@ -8,18 +8,17 @@ use {
     iroh::EndpointAddr,
     mosaik::{
         Bytes, CollectionConfig, Network, SecretKey, collections::Map, futures::SinkExt,
-        groups::ConsensusConfig, keepers, network::Preset, primitives::Digest,
+        groups::ConsensusConfig, keepers, primitives::Digest,
     },
-    std::{collections::BTreeSet, future::pending, net::SocketAddr, sync::Arc, time::Duration},
+    std::{future::pending, net::SocketAddr, sync::Arc, time::Duration},
 };
 
 /// How often a member checks whether it is the one to write.
 const ROLE_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(job: &Job) -> Result<Measured> {
-    let mut builder = Network::builder(crate::nodes::NETWORK)
-        .with_preset(Preset::Isolated)
-        .with_addresses(BTreeSet::from([job.bind]))
+    let mut builder = crate::nodes::builder(None)
+        .with_addresses([job.bind])
         .with_secret_key(key_at(job.bind));
     if matches!(job.role, Role::Write { .. } | Role::Keep) {
         builder = builder.with_data_dir(job.directory.join(job.bind.port().to_string()));

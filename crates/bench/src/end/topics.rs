@@ -8,7 +8,6 @@ use {
     mosaik::{
         Bytes, Network,
         futures::{StreamExt, TryStreamExt, future::try_join_all, stream},
-        network::Preset,
         topics::{Config, MAX_ITEM_BYTES, Start, Topic},
     },
     std::{sync::Arc, time::Instant},
@@ -81,11 +80,7 @@ pub(super) async fn run(network: &Network, job: &Job, task: TopicTask) -> Result
     match task {
         TopicTask::Publish => publish(network, job, topic).await,
         TopicTask::BesideFlood => {
-            let other = Network::builder(*network.network_id())
-                .with_preset(Preset::Isolated)
-                .build()
-                .await?;
-            other.discovery().dial(network.local().addr()).await;
+            let other = super::node_beside(network).await?;
             let flooded = Topic::<Bytes>::with_config(&other, "flood", large()).publisher();
             let value = method::payload(FLOOD_BYTES);
             flooded.publish(&value).await?;

@@ -48,7 +48,7 @@ where
     F: Future<Output = ()> + Send + 'static,
 {
     let raw = raw_round_trip(window).await;
-    let members = Members::form(3).await;
+    let members = Members::form(3, None).await;
     let group = members.at(at_leader);
     let mut sampler = Sampler::new(window);
     while sampler.needs_more() {
@@ -70,7 +70,7 @@ pub(super) async fn waiting<F>(
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    let members = Members::form(count).await;
+    let members = Members::form(count, None).await;
     let tasks = if each > 1 { 4 } else { CONCURRENCY };
     let rate = load(members.at(at_leader), tasks, call, each)
         .measure(window)
@@ -98,7 +98,7 @@ where
 pub(super) async fn durable(window: Duration) -> Outcome {
     let directory = tempfile::tempdir().expect("a directory can be made");
     let syncs = fsyncs(directory.path(), window);
-    let members = Members::form_in(3, Some(directory.path())).await;
+    let members = Members::form(3, Some(directory.path())).await;
     let rate = load(members.leader(), CONCURRENCY, execute, 1)
         .measure(window)
         .await;

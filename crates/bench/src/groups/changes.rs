@@ -3,13 +3,11 @@
 use {
     super::{
         calls::{MANY, execute, execute_many, load},
-        members::{
-            COMMAND, Count, Members, TIMEOUT, join, node, nodes_that_know_each_other, online,
-        },
+        members::{COMMAND, Count, Members, TIMEOUT, all_join, join, online},
     },
     crate::{
-        child::{Child, own_command},
-        nodes,
+        child::{Child, own_command, parent_exits},
+        nodes::{self, nodes_that_know_each_other},
         report::Outcome,
     },
     core::time::Duration,
@@ -19,7 +17,6 @@ use {
         groups::{Group, Index},
     },
     std::time::Instant,
-    tokio::io::AsyncReadExt,
 };
 
 /// Number of background callers, low enough not to saturate the machine.
@@ -31,10 +28,7 @@ const REPLAY: usize = 1_000_000;
 pub(super) async fn forming() -> f64 {
     let nodes = nodes_that_know_each_other(3, None).await;
     let started = Instant::now();
-    let groups: Vec<_> = nodes.iter().map(|node| join(node, "bench")).collect();
-    for group in &groups {
-        online(group).await;
-    }
+    let groups = all_join(&nodes, "bench").await;
     let took = started.elapsed();
     drop(groups);
     nodes::close(nodes).await;
@@ -44,10 +38,7 @@ pub(super) async fn forming() -> f64 {
 pub(super) async fn joining() -> f64 {
     let mut nodes = nodes_that_know_each_other(4, None).await;
     let last = nodes.pop().expect("four were made");
-    let groups: Vec<_> = nodes.iter().map(|node| join(node, "bench")).collect();
-    for group in &groups {
-        online(group).await;
-    }
+    let groups = all_join(&nodes, "bench").await;
     groups[0].execute(COMMAND).await.expect("executed");
     let started = Instant::now();
     let late = join(&last, "bench");
@@ -60,7 +51,7 @@ pub(super) async fn joining() -> f64 {
 }
 
 pub(super) async fn leaving() -> f64 {
-    let mut members = Members::form(3).await;
+    let mut members = Members::form(3, None).await;
     members.leader().execute(COMMAND).await.expect("executed");
     let leader = members.groups.iter().position(Group::is_leader);
     let leader = members.groups.remove(leader.expect("one leads"));
@@ -79,14 +70,7 @@ pub(super) async fn killed() -> f64 {
     let nodes = nodes_that_know_each_other(2, None).await;
     let mut leader = Child::start(own_command().args(["lead", &nodes::seed(&nodes[0])]));
     leader.line(TIMEOUT).expect("the child leads");
-    let mut members = Members {
-        groups: nodes.iter().map(|node| join(node, "bench")).collect(),
-        nodes,
-    };
-    for group in &members.groups {
-        online(group).await;
-    }
-    members.settle(3).await;
+    let mut members = Members::of(nodes, 3).await;
     let group = members.groups.pop().expect("there are two");
     execute(group.clone()).await;
     leader.process.kill_and_wait();
@@ -99,22 +83,22 @@ pub(super) async fn killed() -> f64 {
 }
 
 /// Runs in the child process: leads the group until killed or stdin closes.
+#[tokio::main]
 pub(crate) async fn lead_until_killed(peer: EndpointAddr) {
-    let node = node(Some(peer), None).await;
+    let node = nodes::build(nodes::seeded(Some(peer))).await;
     let group = join(&node, "bench");
     group.when().is_leader().await;
     println!("leads");
-    // Stdin closes when the parent process exits.
-    let end = tokio::io::stdin().read(&mut [0]).await;
-    assert!(matches!(end, Ok(0)), "nothing is ever written");
+    parent_exits().await;
     drop(group);
     node.close().await;
 }
 
 /// Returns a three-member group with `REPLAY` committed commands, and a node that has not joined.
 async fn long_log() -> (Members, Network) {
-    let mut members = Members::of(nodes_that_know_each_other(4, None).await, 3).await;
-    let last = members.nodes.pop().expect("four were made");
+    let mut nodes = nodes_that_know_each_other(4, None).await;
+    let last = nodes.pop().expect("four were made");
+    let members = Members::of(nodes, 3).await;
     let leader = members.leader().clone();
     for _ in 0..REPLAY / MANY {
         execute_many(leader.clone()).await;

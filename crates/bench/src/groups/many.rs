@@ -1,7 +1,7 @@
 //! Benchmarks of many groups on the same nodes.
 
 use {
-    super::members::{join, nodes_that_know_each_other, online},
+    super::members::{all_join, join, online},
     crate::{measure::processor_time, nodes},
     core::time::Duration,
     std::time::Instant,
@@ -13,11 +13,8 @@ const GROUPS: usize = 1_000;
 /// groups, the memory per group member in KiB, or the idle CPU use in percent.
 pub(crate) async fn many_here(what: &str) -> f64 {
     const SETTLE_TIME: Duration = Duration::from_secs(8);
-    let nodes = nodes_that_know_each_other(3, None).await;
-    let first: Vec<_> = nodes.iter().map(|node| join(node, "first")).collect();
-    for group in &first {
-        online(group).await;
-    }
+    let nodes = nodes::nodes_that_know_each_other(3, None).await;
+    let _first = all_join(&nodes, "first").await;
     let before = nodes::resident_kib();
     let started = Instant::now();
     let groups: Vec<_> = (0..GROUPS)

@@ -1,14 +1,16 @@
 //! Benchmark fixture: a group that replicates a counter.
 
 use {
-    crate::nodes,
+    crate::{
+        load::until,
+        nodes::{self, nodes_that_know_each_other},
+    },
     core::time::Duration,
-    iroh::EndpointAddr,
     mosaik::{
         Network, UniqueId,
         groups::{ApplyContext, ConsensusConfig, Group, LogReplaySync, StateMachine},
     },
-    std::path::{Path, PathBuf},
+    std::path::Path,
 };
 
 /// Timeout for any single operation.
@@ -49,14 +51,6 @@ pub(super) struct Members {
     pub(super) groups: Vec<Group<Count>>,
 }
 
-pub(super) async fn node(peer: Option<EndpointAddr>, data: Option<PathBuf>) -> Network {
-    let mut builder = nodes::seeded(peer);
-    if let Some(data) = data {
-        builder = builder.with_data_dir(data);
-    }
-    builder.build().await.expect("loopback can be bound")
-}
-
 pub(super) fn join(node: &Network, key: &str) -> Group<Count> {
     let consensus = ConsensusConfig::builder()
         .with_forward_timeout(TIMEOUT)
@@ -76,57 +70,30 @@ pub(super) async fn online(group: &Group<Count>) {
         .expect("a group is online in time");
 }
 
-/// Starts `count` nodes and waits until they have all discovered each other.
-pub(crate) async fn nodes_that_know_each_other(
-    count: usize,
-    directory: Option<&Path>,
-) -> Vec<Network> {
-    let mut nodes: Vec<Network> = Vec::new();
-    while nodes.len() < count {
-        let data = directory.map(|directory| directory.join(nodes.len().to_string()));
-        let first = nodes.first().map(|node| node.local().addr());
-        let next = node(first, data).await;
-        nodes.push(next);
+/// Joins the group on each of the `nodes`, and waits until all these members are online.
+pub(super) async fn all_join(nodes: &[Network], key: &str) -> Vec<Group<Count>> {
+    let groups: Vec<_> = nodes.iter().map(|node| join(node, key)).collect();
+    for group in &groups {
+        online(group).await;
     }
-    for node in &nodes {
-        let mut catalog = node.discovery().catalog_watch();
-        let all = catalog.wait_for(|catalog| catalog.peers_count() >= count - 1);
-        tokio::time::timeout(TIMEOUT, all)
-            .await
-            .expect("nodes know each other in time")
-            .expect("the node is open");
-    }
-    nodes
+    groups
 }
 
 impl Members {
-    pub(super) async fn form(count: usize) -> Self {
-        Self::form_in(count, None).await
-    }
-
-    pub(super) async fn form_in(count: usize, directory: Option<&Path>) -> Self {
+    /// Forms a group of `count` members. With a `directory`, they are durable.
+    pub(super) async fn form(count: usize, directory: Option<&Path>) -> Self {
         let nodes = nodes_that_know_each_other(count, directory).await;
         Self::of(nodes, count).await
     }
 
-    pub(super) async fn of(nodes: Vec<Network>, count: usize) -> Self {
-        let members = nodes.iter().take(count);
-        let groups: Vec<_> = members.map(|node| join(node, "bench")).collect();
-        for group in &groups {
-            online(group).await;
-        }
-        let this = Self { nodes, groups };
-        this.settle(count).await;
-        this
-    }
-
-    /// Waits until every member in this process sees a leader and `count` voters.
-    pub(super) async fn settle(&self, count: usize) {
-        let voters = |group: &Group<Count>| group.status().voters().count();
-        let is_settled = |group: &Group<Count>| group.leader().is_some() && voters(group) == count;
-        while !self.groups.iter().all(is_settled) {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+    /// Makes all `nodes` members, and waits until each sees a leader and that many `voters`.
+    pub(super) async fn of(nodes: Vec<Network>, voters: usize) -> Self {
+        let groups = all_join(&nodes, "bench").await;
+        let is_settled = |group: &Group<Count>| {
+            group.leader().is_some() && group.status().voters().count() == voters
+        };
+        until(Duration::from_millis(5), || groups.iter().all(is_settled)).await;
+        Self { nodes, groups }
     }
 
     pub(super) fn leader(&self) -> &Group<Count> {

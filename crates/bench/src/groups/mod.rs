@@ -13,26 +13,21 @@ use {
     },
     calls::{MANY, durable, execute, execute_many, one_by_one, read, waiting},
 };
-pub(crate) use {changes::lead_until_killed, many::many_here, members::nodes_that_know_each_other};
+pub(crate) use {changes::lead_until_killed, many::many_here};
 
 pub(crate) const FIGURES: &[Benchmark] = &[
-    Figure::new(
+    Figure::latency(
         "group-execute",
         "3 members, one execute after another, at the leader",
-        "µs",
     )
-    .against("raw round trip")
     .with_goal(Goal::RatioAtMost(1.6))
     .by(|runtime, window| runtime.block_on(one_by_one(window, true, execute))),
-    Figure::new("group-execute-task", "the same from a spawned task", "µs")
-        .against("raw round trip")
+    Figure::latency("group-execute-task", "the same from a spawned task")
         .by(|runtime, window| spawned(runtime, one_by_one(window, true, execute))),
-    Figure::new(
+    Figure::latency(
         "group-execute-follower",
         "3 members, one execute after another, at a follower",
-        "µs",
     )
-    .against("raw round trip")
     .with_goal(Goal::RatioAtMost(3.0))
     .by(|runtime, window| runtime.block_on(one_by_one(window, false, execute))),
     Figure::new(
@@ -67,16 +62,13 @@ pub(crate) const FIGURES: &[Benchmark] = &[
     .against("64 × fsyncs/s")
     .with_goal(Goal::RatioAtLeast(0.7))
     .by(|runtime, window| runtime.block_on(durable(window))),
-    Figure::new(
+    Figure::latency(
         "group-read",
         "strong query at a follower, one after another",
-        "µs",
     )
-    .against("raw round trip")
     .with_goal(Goal::RatioAtMost(1.6))
     .by(|runtime, window| runtime.block_on(one_by_one(window, false, read))),
-    Figure::new("group-read-task", "the same from a spawned task", "µs")
-        .against("raw round trip")
+    Figure::latency("group-read-task", "the same from a spawned task")
         .by(|runtime, window| spawned(runtime, one_by_one(window, false, read))),
     Figure::new(
         "group-read-64",

@@ -2,7 +2,7 @@
 //! and all its servers are replaced. An indexer checks every block, and a wallet its balance.
 
 use {
-    super::chain::{Block, Chain, Command, Transfer},
+    super::chain::{Block, Chain, Command},
     crate::{
         end::job::Result,
         fleet::{Fleet, READY_TIMEOUT},
@@ -69,15 +69,7 @@ async fn index(mut blocks: machines::Outputs<Block>, times: Arc<Mutex<Vec<System
 /// Sends transfers, and fails unless each is accepted once. A repeat would have the wrong nonce.
 async fn spend(chain: ClientOf<Chain<2>>) -> String {
     let opens = ["ada", "bob"].map(|name| Command::Open(name.to_owned()));
-    let transfers = (0..).map(|nonce| {
-        let (from, to, amount) = ("ada".to_owned(), "bob".to_owned(), 1);
-        Command::Submit(Transfer {
-            from,
-            to,
-            amount,
-            nonce,
-        })
-    });
+    let transfers = (0..).map(|nonce| super::transfer("ada".to_owned(), "bob".to_owned(), nonce));
     for command in opens.into_iter().chain(transfers) {
         match chain.execute(command.clone()).await {
             Ok(Ok(_)) => sleep(BLOCK_TIME / 10).await,
@@ -129,7 +121,7 @@ async fn inject(client: &Network, fleet: &mut Fleet, fault: Fault, nth: usize) -
 }
 
 pub(super) async fn measure() -> Result<()> {
-    let (client, mut fleet) = super::start("chain1").await?;
+    let (client, mut fleet) = Fleet::with_client(super::program("chain1")?, 3).await?;
     let times = Arc::<Mutex<Vec<SystemTime>>>::default();
     let indexer = tokio::spawn(index(L2::outputs(&client), Arc::clone(&times)));
     let wallet = tokio::spawn(spend(L2::client(&client)));

@@ -11,8 +11,9 @@ mod simulation;
 use {
     crate::{
         end::job::Result,
-        fleet::{self, Fleet, Placement, Program},
+        fleet::{self, Placement, Program},
     },
+    chain::{Command, Transfer},
     mosaik::{Network, keepers::Role},
 };
 
@@ -68,14 +69,17 @@ impl Case {
     }
 }
 
+/// Returns the command that transfers one unit.
+fn transfer(from: String, to: String, nonce: u64) -> Command {
+    Command::Submit(Transfer {
+        from,
+        to,
+        amount: 1,
+        nonce,
+    })
+}
+
 /// Returns the program of a server that is a member of the [`Machine`] with this name.
 fn program(machine: &str) -> Result<Program> {
     Program::own(&["machines", "server", machine])
-}
-
-/// Starts a client, and three servers that are members of `machine`.
-async fn start(machine: &str) -> Result<(Network, Fleet)> {
-    let client = fleet::client().build().await?;
-    let fleet = Fleet::start(&client, program(machine)?, 3)?;
-    Ok((client, fleet))
 }

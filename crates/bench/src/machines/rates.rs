@@ -3,7 +3,7 @@
 use {
     crate::{
         end::job::Result,
-        fleet::READY_TIMEOUT,
+        fleet::{Fleet, READY_TIMEOUT},
         load,
         measure::{WARM_UP, median_of},
     },
@@ -144,7 +144,7 @@ pub(super) async fn member(network: &Network) -> Result<()> {
 }
 
 pub(super) async fn measure() -> Result<()> {
-    let (client, mut fleet) = super::start("table").await?;
+    let (client, mut fleet) = Fleet::with_client(super::program("table")?, 3).await?;
     let machine = Tables::client(&client);
     let map = Map::<u64, Bytes>::client(&client, "table");
     for callers in CALLERS {

@@ -91,7 +91,7 @@ async fn busiest(fleet: &Fleet, shards: &[ClientOf<Sum>]) -> Result<Vec<Duration
 }
 
 pub(super) async fn measure() -> Result<()> {
-    let (client, mut fleet) = super::start("sums").await?;
+    let (client, mut fleet) = Fleet::with_client(super::program("sums")?, 3).await?;
     let shards = Sums::client(&client).shards().await?;
     let on_three = busiest(&fleet, &shards).await?;
     fleet.grow(SERVERS);

@@ -1,7 +1,7 @@
 //! How fast the simulation runs the example's sequencer, with ten transfers a block.
 
 use {
-    super::chain::{Chain, Command, Transfer},
+    super::chain::{Chain, Command},
     crate::end::job::Result,
     core::{cell::Cell, time::Duration},
     mosaik::machines::{Error, simulation::Simulation},
@@ -20,15 +20,7 @@ pub(super) fn measure() -> Result<()> {
             let name = |number: u64| (number % ACCOUNTS).to_string();
             match (number / ACCOUNTS).checked_sub(2) {
                 None => Command::Open(name(number)),
-                Some(nonce) => {
-                    let (from, to, amount) = (name(number), name(number + 1), 1);
-                    Command::Submit(Transfer {
-                        from,
-                        to,
-                        amount,
-                        nonce,
-                    })
-                }
+                Some(nonce) => super::transfer(name(number), name(number + 1), nonce),
             }
         };
         let simulation = Simulation::<Chain<2>>::new().while_leading(|term| async move {

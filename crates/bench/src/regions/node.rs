@@ -6,12 +6,12 @@ use {
         orders::{Load, Measured, Order},
         world,
     },
+    crate::{end::method::payload, load::until},
     iroh::EndpointAddr,
     mosaik::{Bytes, Network, SecretKey, collections::Map, futures::SinkExt},
     serde_json::{Value, to_value},
     std::{
         any::Any,
-        collections::BTreeSet,
         path::PathBuf,
         sync::{
             Arc,
@@ -55,20 +55,10 @@ fn key(number: usize) -> SecretKey {
     SecretKey::from_bytes(&[number as u8; 32])
 }
 
-fn payload(bytes: usize) -> Bytes {
-    Bytes::from(vec![7; bytes])
-}
-
-async fn until(holds: impl Fn() -> bool) {
-    while !holds() {
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-}
-
 impl Node {
     async fn start(number: usize, directory: PathBuf) -> Result<Self> {
         let network = crate::nodes::builder(None)
-            .with_addresses(BTreeSet::from([world::address(number)]))
+            .with_addresses([world::address(number)])
             .with_secret_key(key(number))
             .with_data_dir(directory)
             .build()
@@ -118,7 +108,7 @@ impl Node {
 
     async fn lead(&self, voters: usize) -> Result<()> {
         let map = self.map()?;
-        until(|| {
+        until(POLL_INTERVAL, || {
             let status = map.status();
             status.voters().count() == voters && status.can_lose == Some((voters as u32 - 1) / 2)
         })
@@ -191,7 +181,7 @@ impl Node {
             }
             incidents::failed("the stream ended");
         });
-        until(|| self.received_bytes.load(Relaxed) > 0).await;
+        until(POLL_INTERVAL, || self.received_bytes.load(Relaxed) > 0).await;
     }
 
     async fn load(&self, load: Load) -> Measured {

@@ -65,8 +65,7 @@ impl Issuer {
 }
 
 pub(super) async fn run(options: &Options) -> Result<()> {
-    let open = client().build().await?;
-    let _open_fleet = Fleet::start(&open, options.keeper()?, options.servers)?;
+    let (open, _open_fleet) = Fleet::with_client(options.keeper()?, options.servers).await?;
     let issuer = Issuer::new()?;
     let (admin, _secured_fleet) = issuer.start(options).await?;
     // The worst case for a lookup: all grants are the measured service's.

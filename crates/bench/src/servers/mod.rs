@@ -181,8 +181,7 @@ impl Options {
         &self,
         case: impl AsyncFnOnce(&Network, &Self, &Fleet) -> Result<()>,
     ) -> Result<()> {
-        let client = fleet::client().build().await?;
-        let fleet = Fleet::start(&client, self.keeper()?, self.servers)?;
+        let (client, fleet) = Fleet::with_client(self.keeper()?, self.servers).await?;
         case(&client, self, &fleet).await
     }
 }
@@ -192,8 +191,7 @@ impl ToolOptions {
         &self,
         case: impl AsyncFnOnce(&Network, &Self, &mut Fleet) -> Result<()>,
     ) -> Result<()> {
-        let client = fleet::client().build().await?;
-        let mut fleet = Fleet::start(&client, Program::tool(&self.tool)?, 3)?;
+        let (client, mut fleet) = Fleet::with_client(Program::tool(&self.tool)?, 3).await?;
         case(&client, self, &mut fleet).await
     }
 }
