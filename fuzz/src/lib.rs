@@ -52,12 +52,12 @@ pub const DECODERS: &[Decoder] = &[
     },
     Decoder {
         name: "catalog_message",
-        check: catalog_message,
+        check: versioned::<catalog::Message>,
         seeds: catalog_message_seeds,
     },
     Decoder {
         name: "catalog_gossip",
-        check: catalog_gossip,
+        check: versioned::<Gossip>,
         seeds: catalog_gossip_seeds,
     },
     Decoder {
@@ -197,10 +197,6 @@ fn to_versioned<T: Versioned>(value: &T) -> Vec<u8> {
     value.to_versioned().expect("messages encode").to_vec()
 }
 
-fn catalog_message(bytes: &[u8]) -> bool {
-    versioned::<catalog::Message>(bytes)
-}
-
 fn catalog_message_seeds() -> Vec<Vec<u8>> {
     let peer = NodeKey([7; 32]);
     let version = Version {
@@ -268,10 +264,6 @@ fn catalog_message_seeds() -> Vec<Vec<u8>> {
         },
     ];
     messages.iter().map(to_versioned).collect()
-}
-
-fn catalog_gossip(bytes: &[u8]) -> bool {
-    versioned::<Gossip>(bytes)
 }
 
 fn catalog_gossip_seeds() -> Vec<Vec<u8>> {
