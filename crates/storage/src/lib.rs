@@ -33,3 +33,12 @@ pub use {
     mosaik_protocol::store::*,
     sealed::{Cipher, CipherError, Sealed, is_sealed},
 };
+
+/// Returns the size of `batch`, or an error if the size exceeds the limit.
+fn checked_size(batch: &WriteBatch, limits: &StoreLimits) -> Result<usize, StoreError> {
+    let (bytes, limit) = (batch.size_bytes(), limits.batch_bytes);
+    if bytes > limit {
+        return Err(StoreError::TooLarge { bytes, limit });
+    }
+    Ok(bytes)
+}

@@ -1,6 +1,7 @@
 //! [`MemoryStore`]: a store that exists only in memory.
 
 use {
+    crate::checked_size,
     bytes::Bytes,
     core::{convert::Infallible, mem, ops::RangeInclusive, task::Waker},
     mosaik_protocol::store::{
@@ -90,15 +91,6 @@ impl MemoryStore {
         }
     }
 
-    fn check_size(&self, batch: &WriteBatch) -> Result<(), StoreError> {
-        let (bytes, limit) = (batch.size_bytes(), self.limits.batch_bytes);
-        if bytes > limit {
-            Err(StoreError::TooLarge { bytes, limit })
-        } else {
-            Ok(())
-        }
-    }
-
     fn apply(&mut self, batch: WriteBatch) -> Result<(), StoreError> {
         let id = batch.group;
         let group = self.groups.get(&id);
@@ -143,7 +135,7 @@ impl LogStore for MemoryStore {
     }
 
     fn submit(&mut self, batch: WriteBatch) -> Result<Token, SubmitError> {
-        if let Err(reason) = self.check_size(&batch) {
+        if let Err(reason) = checked_size(&batch, &self.limits) {
             return Err(SubmitError::Refused {
                 batch: Box::new(batch),
                 reason,
@@ -176,7 +168,7 @@ impl LogStore for MemoryStore {
     }
 
     fn write(&mut self, batch: WriteBatch) -> Result<(), StoreError> {
-        self.check_size(&batch)?;
+        checked_size(&batch, &self.limits)?;
         self.apply(batch)
     }
 

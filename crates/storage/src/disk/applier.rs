@@ -7,8 +7,7 @@ use {
     super::{
         database::{Database, guard},
         group::{Attempt, Tables, compacted_through},
-        journal::Replay,
-        lock::{failed, sync_directory},
+        lock::sync_directory,
         medium::Medium,
         pipeline::{Frame, Work},
         place,
@@ -73,18 +72,11 @@ impl Applier {
     }
 
     /// Applies the commits that the tables lack, and makes them durable.
-    pub(super) fn replay(&mut self, replay: Vec<Replay>) -> Result<(), StoreError> {
+    pub(super) fn replay(&mut self, replay: Vec<Frame>) -> Result<(), StoreError> {
         if replay.is_empty() {
             return Ok(());
         }
-        let frames = replay
-            .into_iter()
-            .map(|Replay { sequence, batches }| Frame {
-                sequence,
-                batches,
-                bytes: 0,
-            });
-        self.waiting.extend(frames);
+        self.waiting.extend(replay);
         let applied = self.apply_in_pieces();
         applied.or_else(|error| self.use_reserve(error))
     }
@@ -151,7 +143,7 @@ impl Applier {
             self.has_garbage &= !shared.home.is_read_only;
             let lacks_reserve = match self.refill_reserve() {
                 Ok(lacks_reserve) => lacks_reserve,
-                Err(error) => return self.give_up(&error),
+                Err(error) => return shared.give_up(&error),
             };
             let max_wait = match (self.must_reopen, self.has_garbage) {
                 (true, _) => Some(RETRY_DELAY),
@@ -186,7 +178,7 @@ impl Applier {
             let applied = self.step(garbage, durable);
             if let Err(error) = applied.or_else(|error| self.use_reserve(error)) {
                 if error.is_fatal() {
-                    return self.give_up(&error);
+                    return shared.give_up(&error);
                 }
                 shared.pipeline.set_blocked(error);
                 // Do not wait for free space at shutdown: every commit is safe in the journal.
@@ -198,11 +190,6 @@ impl Applier {
                 return;
             }
         }
-    }
-
-    fn give_up(&self, error: &StoreError) {
-        self.shared.stop(error);
-        self.shared.pipeline.set_blocked(error.stopped());
     }
 
     fn obey(&mut self, order: Order) -> Result<(), StoreError> {
@@ -237,11 +224,8 @@ impl Applier {
     }
 
     fn step_or_stop(&mut self, garbage: usize) -> Result<(), StoreError> {
-        self.step(garbage, true).inspect_err(|error| {
-            if error.is_fatal() {
-                self.give_up(error);
-            }
-        })
+        self.step(garbage, true)
+            .inspect_err(|error| self.shared.give_up_if_fatal(error))
     }
 
     /// Brings a copy of the tables up to date with `frames`, and continues with it.
@@ -261,7 +245,7 @@ impl Applier {
         };
         let node = guard(&self.shared.file, || {
             let (txn, attempt) = behind.prepare(&copy, 0, true)?;
-            txn.commit().map_err(|error| copy.error(error.into()))?;
+            txn.commit().map_err(copy.error())?;
             Ok::<_, StoreError>(attempt.node)
         })?;
         assert_eq!(node.applied, self.node.applied, "the copy has every commit");
@@ -272,9 +256,7 @@ impl Applier {
         (self.node, self.has_garbage) = (node, true);
         self.groups.clear();
         // The journal may be reused from now on, so the old file must not return.
-        sync_directory(directory)
-            .map_err(|error| failed(directory, "fsync", &error))
-            .inspect_err(|error| self.give_up(error))?;
+        sync_directory(directory).inspect_err(|error| self.shared.give_up(error))?;
         place::mark(directory, place, None)
     }
 
@@ -307,9 +289,7 @@ impl Applier {
     ) -> Result<(), StoreError> {
         let file = self.shared.file.clone();
         let (txn, attempt) = guard(&file, || self.prepare(database, garbage, durable))?;
-        guard(&file, || {
-            txn.commit().map_err(|error| database.error(error.into()))
-        })?;
+        guard(&file, || txn.commit().map_err(database.error()))?;
         self.node = attempt.node;
         self.has_garbage = attempt.has_garbage;
         for (group, record) in attempt.groups {

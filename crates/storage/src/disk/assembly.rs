@@ -143,9 +143,6 @@ impl Parts<'_> {
     fn take_all(&mut self, copy: &mut Copy, to: &Path) -> Result<u64, StoreError> {
         let topics = to.join(segments::DIRECTORY);
         let (mut bytes, mut current) = (0, None);
-        let sync = |directory: &Path| {
-            sync_directory(directory).map_err(|error| failed(directory, "fsync", &error))
-        };
         while let [tag] = self.up_to(1)?[..] {
             match tag {
                 GROUP => self.take_group(copy)?,
@@ -154,7 +151,7 @@ impl Parts<'_> {
                     bytes += growth;
                     let previous = current.replace(directory);
                     if let Some(previous) = previous.filter(|path| Some(path) != current.as_ref()) {
-                        sync(&previous)?;
+                        sync_directory(&previous)?;
                     }
                 }
                 _ => return Err(invalid("a part is of an unknown kind")),
@@ -164,8 +161,8 @@ impl Parts<'_> {
             return Err(invalid("a group is missing"));
         }
         if let Some(last) = current {
-            sync(&last)?;
-            sync(&topics)?;
+            sync_directory(&last)?;
+            sync_directory(&topics)?;
         }
         for (name, content) in self.written {
             write_private(&to.join(name), content)?;

@@ -10,7 +10,7 @@
 
 use {
     super::{
-        database::{Database, Reader, guard},
+        database::{Database, Reader, corrupt, guard},
         journal::Journal,
         lock::{Access, COPYING, DirectoryLock, LOCK, OpenError, failed, media, sync_directory},
         medium::{JOURNALS, TABLES},
@@ -198,7 +198,7 @@ fn fill(
         .create_new(true)
         .open(&unfinished)
         .map_err(|error| failed(&unfinished, "create", &error))?;
-    sync_directory(to).map_err(|error| failed(to, "fsync", &error))?;
+    sync_directory(to)?;
     let media = media(to, COPYING, Access::Create)?;
     let source = from.database()?.node()?;
     Journal::initialize(&media.named_journals(), source.journal_bytes)?;
@@ -216,7 +216,7 @@ fn fill(
     from.check_lock()?;
     let tables = to.join(TABLES);
     fs::rename(&unfinished, &tables).map_err(|error| failed(&tables, "rename", &error))?;
-    sync_directory(to).map_err(|error| failed(to, "fsync", &error))?;
+    sync_directory(to)?;
     Ok(copied)
 }
 
@@ -224,11 +224,9 @@ fn fill(
 pub(super) fn read_segment(path: &Path) -> Result<Vec<u8>, StoreError> {
     let bytes = fs::read(path).map_err(|error| failed(path, "read", &error))?;
     if segments::breaks_its_seal(&bytes) {
-        return Err(StoreError::Corrupt {
-            file: path.display().to_string(),
-            position: format!("byte {}", segments::verify(&bytes).0),
-            what: "an item's checksum differs".to_owned(),
-        });
+        let file = path.display().to_string();
+        let position = format!("byte {}", segments::verify(&bytes).0);
+        return Err(corrupt(&file, position, "an item's checksum differs"));
     }
     Ok(bytes)
 }
@@ -244,13 +242,17 @@ pub(super) fn write_private(path: &Path, bytes: &[u8]) -> Result<(), StoreError>
     written.map_err(|error| failed(path, "write", &error))
 }
 
+fn check_wanted(wanted: &dyn Fn() -> bool) -> Result<(), StoreError> {
+    if wanted() {
+        return Ok(());
+    }
+    let reason = "the copy was cancelled".to_owned();
+    Err(StoreError::Stopped { reason })
+}
+
 /// Copies and verifies the topics' files, and returns their size.
 fn copy_segments(from: &Path, to: &Path, wanted: &dyn Fn() -> bool) -> Result<u64, StoreError> {
-    if !wanted() {
-        return Err(StoreError::Stopped {
-            reason: "the copy was cancelled".to_owned(),
-        });
-    }
+    check_wanted(wanted)?;
     if from.is_file() {
         let bytes = read_segment(from)?;
         return write_private(to, &bytes).map(|()| bytes.len() as u64);
@@ -264,7 +266,7 @@ fn copy_segments(from: &Path, to: &Path, wanted: &dyn Fn() -> bool) -> Result<u6
         .iter()
         .map(|it| copy_segments(&it.path(), &to.join(it.file_name()), wanted))
         .sum();
-    sync_directory(to).map_err(|error| failed(to, "fsync", &error))?;
+    sync_directory(to)?;
     bytes
 }
 
@@ -361,17 +363,13 @@ impl Copy {
     ) -> Result<(), StoreError> {
         let record = guard(&from.file, || {
             read::visit(database, reader, group, |key, value| {
-                if !wanted() {
-                    let reason = "the copy was cancelled".to_owned();
-                    return Err(StoreError::Stopped { reason });
-                }
+                check_wanted(wanted)?;
                 self.put(key, value)
             })
         })?;
         if !from.is_current(database) {
             // A full disk forced the file to be reopened, so the records just read may be invalid.
-            let file = from.file.clone();
-            return Err(StoreError::NoSpace { file });
+            return Err(from.no_space());
         }
         if let Some(stopped) = from.stopped(group) {
             return Err(stopped);

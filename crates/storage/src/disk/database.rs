@@ -3,7 +3,7 @@
 use {
     super::{
         OpenError,
-        medium::{Medium, Watched},
+        medium::{Medium, Watched, io_error},
         read,
         record::{self, FORMAT, NODE_KEY, NodeRecord, ORIGIN_KEY, Origin, RecordKey},
     },
@@ -73,12 +73,9 @@ impl Database {
         file: &str,
         cache_bytes: usize,
     ) -> Result<(Self, NodeRecord, Vec<GroupId>), OpenError> {
-        let len = medium.len().map_err(|error| StoreError::Io {
-            file: file.to_owned(),
-            operation: "read",
-            kind: error.kind(),
-            detail: error.to_string(),
-        })?;
+        let len = medium
+            .len()
+            .map_err(|error| io_error(file, "read", &error))?;
         if len == 0 {
             return Err(corrupt(file, "byte 0", "the file is empty").into());
         }
@@ -113,10 +110,7 @@ impl Database {
         file: &str,
         cache_bytes: usize,
     ) -> Result<Self, StoreError> {
-        guard(file, || {
-            let attached = Self::attach(medium, file, cache_bytes);
-            attached.map(|(database, _)| database)
-        })
+        guard(file, || Ok(Self::attach(medium, file, cache_bytes)?.0))
     }
 
     /// Inserts already encoded records and group records in one transaction.
@@ -127,23 +121,19 @@ impl Database {
         durable: bool,
     ) -> Result<(), StoreError> {
         guard(&self.file, || {
-            let ours = |error| self.error(error);
             let txn = self.begin_write(durable)?;
             {
-                let table = txn.open_table(RECORDS);
-                let mut table = table.map_err(|error| ours(error.into()))?;
+                let mut table = txn.open_table(RECORDS).map_err(self.error())?;
                 for (key, value) in records {
-                    let inserted = table.insert(key, value.as_slice());
-                    inserted.map_err(|error| ours(error.into()))?;
+                    table.insert(key, value.as_slice()).map_err(self.error())?;
                 }
-                let table = txn.open_table(META);
-                let mut table = table.map_err(|error| ours(error.into()))?;
+                let mut table = txn.open_table(META).map_err(self.error())?;
                 for (key, value) in groups {
                     let inserted = table.insert(key.as_slice(), value.as_slice());
-                    inserted.map_err(|error| ours(error.into()))?;
+                    inserted.map_err(self.error())?;
                 }
             }
-            txn.commit().map_err(|error| ours(error.into()))
+            txn.commit().map_err(self.error())
         })
     }
 
@@ -154,30 +144,24 @@ impl Database {
         origin: Option<Origin>,
     ) -> Result<(), StoreError> {
         let txn = self.begin_write(true)?;
-        let ours = |error| self.error(error);
         {
-            let mut meta = txn.open_table(META).map_err(|error| ours(error.into()))?;
-            txn.open_table(RECORDS)
-                .map_err(|error| ours(error.into()))?;
+            let mut meta = txn.open_table(META).map_err(self.error())?;
+            txn.open_table(RECORDS).map_err(self.error())?;
             let mut buffer = Vec::new();
             let value = record::encode_node(node, &mut buffer);
-            meta.insert(NODE_KEY, value)
-                .map_err(|error| ours(error.into()))?;
+            meta.insert(NODE_KEY, value).map_err(self.error())?;
             if let Some(origin) = origin {
                 let value = record::encode_origin(origin, &mut buffer);
-                meta.insert(ORIGIN_KEY, value)
-                    .map_err(|error| ours(error.into()))?;
+                meta.insert(ORIGIN_KEY, value).map_err(self.error())?;
             }
         }
-        txn.commit().map_err(|error| ours(error.into()))
+        txn.commit().map_err(self.error())
     }
 
     /// Closes the file. Unlike dropping the database, this reports errors.
     pub(super) fn close(mut self) -> Result<(), StoreError> {
         let db = self.db.take().expect("the database is open until dropped");
-        guard(&self.file, || {
-            db.close().map_err(|error| self.error(error.into()))
-        })
+        guard(&self.file, || db.close().map_err(self.error()))
     }
 
     /// Opens the file. Also returns whether it had been closed cleanly.
@@ -220,8 +204,7 @@ impl Database {
             .db
             .as_mut()
             .expect("the database is open until dropped");
-        let checked = db.check_integrity();
-        checked.map_err(|error| self.watched.error(&self.file, error.into()))?;
+        db.check_integrity().map_err(self.error())?;
         Ok(groups)
     }
 
@@ -234,10 +217,7 @@ impl Database {
     /// Reads the record that marks this store as a backup or a restored copy, if it is one.
     pub(super) fn origin(&self) -> Result<Option<Origin>, StoreError> {
         let reader = self.read()?;
-        let value = reader
-            .meta
-            .get(ORIGIN_KEY)
-            .map_err(|error| self.error(error.into()))?;
+        let value = reader.meta.get(ORIGIN_KEY).map_err(self.error())?;
         let origin = value.map(|value| record::decode_origin(value.value()));
         origin
             .transpose()
@@ -246,10 +226,7 @@ impl Database {
 
     pub(super) fn node(&self) -> Result<NodeRecord, OpenError> {
         let reader = self.read()?;
-        let value = reader
-            .meta
-            .get(NODE_KEY)
-            .map_err(|error| self.error(error.into()))?;
+        let value = reader.meta.get(NODE_KEY).map_err(self.error())?;
         let position = "table meta, node record";
         let value = value.ok_or_else(|| self.corrupt(position, "the record is missing"))?;
         match record::decode_node(value.value()) {
@@ -272,8 +249,9 @@ impl Database {
         &self.file
     }
 
-    pub(super) fn error(&self, error: redb::Error) -> StoreError {
-        self.watched.error(&self.file, error)
+    /// Returns a function that converts redb's errors.
+    pub(super) fn error<E: Into<redb::Error>>(&self) -> impl Fn(E) -> StoreError {
+        |error| self.watched.error(&self.file, error.into())
     }
 
     pub(super) fn corrupt(
@@ -295,26 +273,19 @@ impl Database {
     /// Begins a write transaction. If `durable` is `false`, its changes become durable only when a
     /// later durable transaction commits.
     pub(super) fn begin_write(&self, durable: bool) -> Result<redb::WriteTransaction, StoreError> {
-        let mut txn = self
-            .db()
-            .begin_write()
-            .map_err(|error| self.error(error.into()))?;
+        let mut txn = self.db().begin_write().map_err(self.error())?;
         let durability = if durable {
             Durability::Immediate
         } else {
             Durability::None
         };
-        let set = txn.set_durability(durability);
-        set.map_err(|error| self.error(error.into()))?;
+        txn.set_durability(durability).map_err(self.error())?;
         Ok(txn)
     }
 
     /// Returns a snapshot of the tables as of the last commit.
     pub(super) fn read(&self) -> Result<Reader, StoreError> {
-        let txn = self
-            .db()
-            .begin_read()
-            .map_err(|error| self.error(error.into()))?;
+        let txn = self.db().begin_read().map_err(self.error())?;
         let meta = txn
             .open_table(META)
             .map_err(|error| self.table_error(error))?;
@@ -326,7 +297,7 @@ impl Database {
 
     fn table_error(&self, error: redb::TableError) -> StoreError {
         match error {
-            redb::TableError::Storage(error) => self.error(error.into()),
+            redb::TableError::Storage(error) => self.watched.error(&self.file, error.into()),
             other => self.corrupt("table directory", other.to_string()),
         }
     }
@@ -354,9 +325,7 @@ pub(super) fn group_record(
     group: GroupId,
 ) -> Result<Option<record::GroupRecord>, StoreError> {
     let key = record::group_key(&group);
-    let value = meta
-        .get(key.as_slice())
-        .map_err(|error| database.error(error.into()))?;
+    let value = meta.get(key.as_slice()).map_err(database.error())?;
     let Some(value) = value else { return Ok(None) };
     let record = record::decode_group(&group, value.value());
     record

@@ -6,7 +6,7 @@
 //! be mistaken for a frame of this store.
 
 use {
-    super::record::{Reader, put_bytes},
+    super::record::{CHECKSUM_LEN, Reader, checksum, put_bytes},
     bytes::{BufMut, Bytes},
     core::mem,
     mosaik_protocol::store::{
@@ -16,7 +16,6 @@ use {
 
 /// Frame alignment in bytes. Recovery only has to scan offsets that are multiples of it.
 pub(super) const ALIGNMENT: usize = 64;
-const CHECKSUM_LEN: usize = 8;
 const MAGIC: [u8; 8] = *b"mosaikJ1";
 pub(super) const HEADER_LEN: usize = CHECKSUM_LEN + MAGIC.len() + 8 + 8;
 
@@ -99,14 +98,6 @@ impl FrameBuilder {
         self.bytes.put_bytes(0, padding);
         self.pieces(SPARE_LEN)
     }
-}
-
-fn checksum(id: &StoreId, bytes: &[u8]) -> [u8; CHECKSUM_LEN] {
-    let mut hasher = blake3::Hasher::new();
-    hasher.update(id).update(bytes);
-    let mut sum = [0; CHECKSUM_LEN];
-    sum.copy_from_slice(&hasher.finalize().as_bytes()[..CHECKSUM_LEN]);
-    sum
 }
 
 /// An intact frame in a journal file.
@@ -199,8 +190,7 @@ impl FrameBuilder {
         if let Some(hard_state) = &batch.hard_state {
             put_bytes(&mut self.bytes, hard_state);
         }
-        self.bytes
-            .extend_from_slice(&(batch.stage.len() as u32).to_le_bytes());
+        self.bytes.put_u32_le(batch.stage.len() as u32);
         for chunk in &batch.stage {
             self.bytes.extend_from_slice(&chunk.number.to_le_bytes());
             self.put_data(&chunk.data);
@@ -214,8 +204,7 @@ impl FrameBuilder {
         if let Some(from) = batch.truncate_from {
             self.bytes.extend_from_slice(&from.to_le_bytes());
         }
-        self.bytes
-            .extend_from_slice(&(batch.append.len() as u32).to_le_bytes());
+        self.bytes.put_u32_le(batch.append.len() as u32);
         for entry in &batch.append {
             self.bytes.extend_from_slice(&entry.index.to_le_bytes());
             self.bytes.extend_from_slice(&entry.term.to_le_bytes());

@@ -10,14 +10,14 @@ use {
     super::{
         DiskStore,
         copy::read_segment,
-        database::{Database, Reader, group_record, guard},
+        database::{Database, Reader, guard},
         lock::failed,
         read,
         record::{self, GroupRecord, RecordKey, Space, put_bytes},
         shared::Shared,
     },
     crate::segments,
-    mosaik_protocol::store::{GroupId, GroupState, Invalid, StoreError},
+    mosaik_protocol::store::{GroupId, GroupState, StoreError},
     redb::ReadableTable,
     std::{
         collections::{BTreeMap, BTreeSet, VecDeque},
@@ -52,7 +52,7 @@ struct Listed {
 /// Returns the indices of a log's entries, and the numbers of its snapshot's chunks.
 pub(super) fn numbers(state: &GroupState) -> Option<[Range<u64>; 2]> {
     let entries = state.base.index.checked_add(1)?..state.last.index.checked_add(1)?;
-    let chunks = state.snapshot.as_ref().map_or(0, |meta| meta.chunks);
+    let chunks = record::installed_chunks(state);
     (entries.start <= entries.end).then_some([entries, 0..u64::from(chunks)])
 }
 
@@ -99,9 +99,7 @@ impl Frozen {
     }
 
     fn record(&self, group: GroupId) -> Result<GroupRecord, StoreError> {
-        let found = group_record(&self.database, &self.reader.meta, group)?;
-        let reason = Invalid::UnknownGroup;
-        found.ok_or(StoreError::Invalid { group, reason })
+        read::known(&self.database, &self.reader, group)
     }
 
     fn spaces(
@@ -126,7 +124,7 @@ impl Frozen {
     ) -> Result<T, StoreError> {
         let damaged = |what| self.database.corrupt_record(group, key, what);
         let value = self.reader.records.get(key);
-        let value = value.map_err(|error| self.database.error(error.into()))?;
+        let value = value.map_err(self.database.error())?;
         let value = value.ok_or_else(|| damaged("the record is missing"))?;
         record::decode_chunk(key, value.value()).map_err(damaged)?;
         Ok(take(value.value()))

@@ -3,6 +3,7 @@
 use {
     super::{
         database::{Database, META, MetaTable, RECORDS, RecordTable, group_record},
+        read,
         record::{
             self, GARBAGE_KEYS, Garbage, GroupRecord, NODE_KEY, NodeRecord, RecordKey, Space,
         },
@@ -39,12 +40,8 @@ impl<'t> Tables<'t> {
         database: &'t Database,
         txn: &'t WriteTransaction,
     ) -> Result<Self, StoreError> {
-        let meta = txn
-            .open_table(META)
-            .map_err(|error| database.error(error.into()))?;
-        let records = txn
-            .open_table(RECORDS)
-            .map_err(|error| database.error(error.into()))?;
+        let meta = txn.open_table(META).map_err(database.error())?;
+        let records = txn.open_table(RECORDS).map_err(database.error())?;
         Ok(Self {
             database,
             meta,
@@ -54,26 +51,16 @@ impl<'t> Tables<'t> {
         })
     }
 
-    fn error(&self) -> impl Fn(redb::StorageError) -> StoreError + use<'t> {
-        let database = self.database;
-        move |error| database.error(error.into())
-    }
-
     fn term_at(&self, group: GroupId, log: Space, index: u64) -> Result<u64, StoreError> {
         let key = (log.0, index);
         if let Some(term) = self.skipped.get(&key) {
             return Ok(*term);
         }
-        let damaged = |what| self.database.corrupt_record(group, key, what);
-        let value = self.records.get(key).map_err(self.error())?;
-        let value = value.ok_or_else(|| damaged("the entry is missing"))?;
-        record::decode_entry(key, value.value())
-            .map(|(term, _)| term)
-            .map_err(damaged)
+        read::term_in(self.database, &self.records, group, key)
     }
 
     fn put_entry(&mut self, log: Space, entry: &Entry) -> Result<(), StoreError> {
-        let error = self.error();
+        let error = self.database.error();
         let value = record::encode_entry(log, entry, &mut self.buffer);
         self.records
             .insert((log.0, entry.index), value)
@@ -82,7 +69,7 @@ impl<'t> Tables<'t> {
     }
 
     fn put_chunk(&mut self, space: Space, chunk: &Chunk) -> Result<(), StoreError> {
-        let error = self.error();
+        let error = self.database.error();
         let key = (space.0, u64::from(chunk.number));
         let value = record::encode_chunk(key, &chunk.data, &mut self.buffer);
         self.records.insert(key, value).map_err(error)?;
@@ -93,11 +80,11 @@ impl<'t> Tables<'t> {
         let keys = (log.0, *range.start())..=(log.0, *range.end());
         self.records
             .retain_in(keys, |_, _| false)
-            .map_err(self.error())
+            .map_err(self.database.error())
     }
 
     fn put_garbage(&mut self, garbage: Garbage) -> Result<(), StoreError> {
-        let error = self.error();
+        let error = self.database.error();
         let value = record::encode_garbage(garbage, &mut self.buffer);
         let key = record::garbage_key(garbage.space);
         self.meta.insert(key.as_slice(), value).map_err(error)?;
@@ -106,7 +93,7 @@ impl<'t> Tables<'t> {
 
     /// Deletes up to `budget` obsolete records. Returns `false` if there are no more to delete.
     fn collect_garbage(&mut self, budget: usize) -> Result<bool, StoreError> {
-        let error = self.error();
+        let error = self.database.error();
         let mut deleted = 0;
         while deleted < budget {
             let Some(Garbage { space, through }) = self.first_garbage()? else {
@@ -130,11 +117,12 @@ impl<'t> Tables<'t> {
     }
 
     fn first_garbage(&self) -> Result<Option<Garbage>, StoreError> {
-        let mut range = self.meta.range(GARBAGE_KEYS).map_err(self.error())?;
+        let error = self.database.error();
+        let mut range = self.meta.range(GARBAGE_KEYS).map_err(&error)?;
         let Some(row) = range.next() else {
             return Ok(None);
         };
-        let (key, value) = row.map_err(self.error())?;
+        let (key, value) = row.map_err(error)?;
         let garbage = record::decode_garbage(key.value(), value.value());
         garbage
             .map(Some)
@@ -169,18 +157,17 @@ impl Attempt {
     }
 
     fn retire(&mut self, tables: &mut Tables<'_>, space: Space) -> Result<(), StoreError> {
-        self.discard(
-            tables,
-            Garbage {
-                space,
-                through: u64::MAX,
-            },
-        )
+        self.discard(tables, space, u64::MAX)
     }
 
-    fn discard(&mut self, tables: &mut Tables<'_>, garbage: Garbage) -> Result<(), StoreError> {
+    fn discard(
+        &mut self,
+        tables: &mut Tables<'_>,
+        space: Space,
+        through: u64,
+    ) -> Result<(), StoreError> {
         self.has_garbage = true;
-        tables.put_garbage(garbage)
+        tables.put_garbage(Garbage { space, through })
     }
 
     /// Applies a batch from the journal. If its group's data is corrupt, stops just that group.
@@ -320,14 +307,7 @@ impl Attempt {
             record.log = self.new_space();
         } else if !stored.is_empty() {
             if kept.start() > stored.start() {
-                let through = kept.start() - 1;
-                self.discard(
-                    tables,
-                    Garbage {
-                        space: record.log,
-                        through,
-                    },
-                )?;
+                self.discard(tables, record.log, kept.start() - 1)?;
             }
             if kept.end() < stored.end() {
                 tables.delete_entries(record.log, kept.end() + 1..=*stored.end())?;
@@ -355,7 +335,7 @@ impl Attempt {
         tables: &mut Tables<'_>,
         garbage: usize,
     ) -> Result<(), StoreError> {
-        let error = tables.error();
+        let error = tables.database.error();
         for (group, record) in &self.groups {
             let key = record::group_key(group);
             match record {

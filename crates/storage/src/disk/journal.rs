@@ -8,10 +8,11 @@ use {
         OpenError,
         database::corrupt,
         frame::{self, FrameBuilder, StoreId},
-        medium::{Medium, is_full},
+        medium::{Medium, medium_error},
+        pipeline::Frame,
     },
     core::ops::Range,
-    mosaik_protocol::store::{StoreError, WriteBatch},
+    mosaik_protocol::store::StoreError,
     std::{io, sync::Arc},
 };
 
@@ -34,33 +35,30 @@ struct JournalFile {
 }
 
 impl JournalFile {
-    fn error(&self, operation: &'static str, error: &io::Error) -> StoreError {
-        let (file, kind) = (self.name.clone(), error.kind());
-        // Never report a failed fsync as the recoverable `NoSpace`, because it is unknown which
-        // data reached the disk.
-        if is_full(kind) && operation != "fsync" {
-            return StoreError::NoSpace { file };
-        }
-        StoreError::Io {
-            file,
-            operation,
-            kind,
-            detail: error.to_string(),
+    fn new((medium, name): (Arc<dyn Medium>, String)) -> Self {
+        Self {
+            medium,
+            name,
+            len: 0,
+            last: 0,
+            written: 0..u64::MAX,
         }
     }
 
+    /// Returns a function that converts the error of `operation`.
+    fn error(&self, operation: &'static str) -> impl Fn(io::Error) -> StoreError {
+        move |error| medium_error(&self.name, operation, &error)
+    }
+
     fn read_all(&mut self, capacity: u64) -> Result<Vec<u8>, StoreError> {
-        self.len = self
-            .medium
-            .len()
-            .map_err(|error| self.error("read", &error))?;
+        self.len = self.medium.len().map_err(self.error("read"))?;
         if self.len < capacity {
             let what = format!("truncated to {} bytes, expected {capacity}", self.len);
             return Err(corrupt(&self.name, format!("byte {}", self.len), what));
         }
         let mut content = vec![0; self.len as usize];
         let read = self.medium.read(0, &mut content);
-        read.map_err(|error| self.error("read", &error))?;
+        read.map_err(self.error("read"))?;
         Ok(content)
     }
 
@@ -78,7 +76,7 @@ impl JournalFile {
             let piece = &zeros[..FILL_BYTES.min((range.end - position) as usize)];
             self.medium
                 .write(position, piece)
-                .map_err(|error| self.error("write", &error))?;
+                .map_err(self.error("write"))?;
         }
         self.sync()
     }
@@ -91,10 +89,7 @@ impl JournalFile {
     ) -> Result<(), StoreError> {
         self.extend_to(range.end)?;
         self.written = self.written.start.min(range.start)..self.written.end.max(range.end);
-        let write = |at, piece| {
-            let written = self.medium.write(at, piece);
-            written.map_err(|error| self.error("write", &error))
-        };
+        let write = |at, piece| self.medium.write(at, piece).map_err(self.error("write"));
         // Write the header's page last. A killed process then leaves no header without its body,
         // which would count as damage.
         let first = pieces.next().expect("a frame has a header");
@@ -115,26 +110,15 @@ impl JournalFile {
 
     fn extend_to(&mut self, len: u64) -> Result<(), StoreError> {
         if len > self.len {
-            self.medium
-                .set_len(len)
-                .map_err(|error| self.error("resize", &error))?;
+            self.medium.set_len(len).map_err(self.error("resize"))?;
             self.len = len;
         }
         Ok(())
     }
 
     fn sync(&self) -> Result<(), StoreError> {
-        self.medium
-            .sync()
-            .map_err(|error| self.error("fsync", &error))
+        self.medium.sync().map_err(self.error("fsync"))
     }
-}
-
-/// A journaled commit that has not been applied to the tables.
-#[derive(Debug)]
-pub(super) struct Replay {
-    pub(super) sequence: u64,
-    pub(super) batches: Vec<WriteBatch>,
 }
 
 #[derive(Debug)]
@@ -156,17 +140,9 @@ impl Journal {
         media: &[(Arc<dyn Medium>, String); 2],
         capacity: u64,
     ) -> Result<(), StoreError> {
-        for (medium, name) in media {
-            let (medium, name) = (Arc::clone(medium), name.clone());
-            let mut file = JournalFile {
-                medium,
-                name,
-                len: 0,
-                last: 0,
-                written: 0..u64::MAX,
-            };
+        for medium in media {
             // Fill the file with zeros to allocate its disk space before any commit needs it.
-            file.fill(capacity)?;
+            JournalFile::new(medium.clone()).fill(capacity)?;
         }
         Ok(())
     }
@@ -177,14 +153,8 @@ impl Journal {
         id: StoreId,
         capacity: u64,
         applied: u64,
-    ) -> Result<(Self, Vec<Replay>), OpenError> {
-        let mut files = media.map(|(medium, name)| JournalFile {
-            medium,
-            name,
-            len: 0,
-            last: 0,
-            written: 0..u64::MAX,
-        });
+    ) -> Result<(Self, Vec<Frame>), OpenError> {
+        let mut files = media.map(JournalFile::new);
         let mut contents = Vec::new();
         for file in &mut files {
             contents.push(file.read_all(capacity)?);
@@ -217,7 +187,11 @@ impl Journal {
                 let batches = frame::decode_batches(frame.body).map_err(|what| {
                     corrupt(&files[number].name, format!("byte {}", frame.offset), what)
                 })?;
-                replay.push(Replay { sequence, batches });
+                replay.push(Frame {
+                    sequence,
+                    batches,
+                    bytes: 0,
+                });
                 next += 1;
             }
         }

@@ -3,7 +3,7 @@
 use {
     super::{
         database::corrupt,
-        medium::{FileMedium, JOURNALS, Media, Medium, TABLES, UNSYNCED, is_full},
+        medium::{FileMedium, JOURNALS, Media, Medium, TABLES, UNSYNCED, io_error, is_full},
         view::View,
     },
     mosaik_protocol::store::StoreError,
@@ -232,10 +232,7 @@ impl Drop for WaitingWriter {
 
 pub(super) fn open_files_read_only(directory: &Path) -> Result<Media, OpenError> {
     let tables = directory.join(TABLES);
-    let exists = tables
-        .try_exists()
-        .map_err(|error| failed(&tables, "find", &error))?;
-    if !exists {
+    if !exists(&tables)? {
         refuse_remains(directory, &tables)?;
         return Err(OpenError::Missing {
             directory: directory.to_owned(),
@@ -250,15 +247,12 @@ pub(super) fn open_files(
     initialize: impl FnOnce(&Media) -> Result<(), OpenError>,
 ) -> Result<Media, OpenError> {
     let tables = directory.join(TABLES);
-    let exists = tables
-        .try_exists()
-        .map_err(|error| failed(&tables, "find", &error))?;
-    if !exists {
+    if !exists(&tables)? {
         refuse_remains(directory, &tables)?;
         initialize(&media(directory, UNFINISHED, Access::Create)?)?;
         let unfinished = directory.join(UNFINISHED);
         fs::rename(unfinished, &tables).map_err(|error| failed(&tables, "rename", &error))?;
-        sync_directory(directory).map_err(|error| failed(directory, "fsync", &error))?;
+        sync_directory(directory)?;
     }
     let media = media(directory, TABLES, Access::Use)?;
     let unsynced = directory.join(UNSYNCED);
@@ -327,7 +321,7 @@ pub(super) fn set_aside(directory: &Path) -> Result<PathBuf, OpenError> {
             Err(error) => return Err(failed(&file, "rename", &error).into()),
         }
     }
-    sync_directory(&kept).map_err(|error| failed(&kept, "fsync", &error))?;
+    sync_directory(&kept)?;
     Ok(kept)
 }
 
@@ -368,7 +362,7 @@ pub(super) fn media(directory: &Path, tables: &str, access: Access) -> Result<Me
 }
 
 #[cfg(unix)]
-pub(super) fn sync_directory(directory: &Path) -> io::Result<()> {
+fn sync_with_ancestors(directory: &Path) -> io::Result<()> {
     // Sync the ancestors too, because the directory and its parents may have just been created.
     for (above, directory) in directory.canonicalize()?.ancestors().enumerate() {
         match File::open(directory).and_then(|directory| super::sync_file(&directory)) {
@@ -384,19 +378,32 @@ pub(super) fn sync_directory(directory: &Path) -> io::Result<()> {
 
 /// Does nothing, because `File::open` cannot open directories outside Unix.
 #[cfg(not(unix))]
-pub(super) fn sync_directory(_directory: &Path) -> io::Result<()> {
+fn sync_with_ancestors(_directory: &Path) -> io::Result<()> {
     Ok(())
+}
+
+pub(super) fn sync_directory(directory: &Path) -> Result<(), StoreError> {
+    sync_with_ancestors(directory).map_err(|error| failed(directory, "fsync", &error))
+}
+
+pub(super) fn exists(path: &Path) -> Result<bool, StoreError> {
+    path.try_exists()
+        .map_err(|error| failed(path, "find", &error))
+}
+
+pub(super) fn remove_if_present(path: &Path) -> Result<(), StoreError> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(failed(path, "remove", &error))
+        }
+        _ => Ok(()),
+    }
 }
 
 pub(super) fn failed(path: &Path, operation: &'static str, error: &io::Error) -> StoreError {
     let file = path.display().to_string();
-    match error.kind() {
-        kind if is_full(kind) => StoreError::NoSpace { file },
-        kind => StoreError::Io {
-            file,
-            operation,
-            kind,
-            detail: error.to_string(),
-        },
+    if is_full(error.kind()) {
+        return StoreError::NoSpace { file };
     }
+    io_error(&file, operation, error)
 }

@@ -1,6 +1,7 @@
 //! [`Medium`]: the file operations that the disk store uses. Tests replace them to inject faults.
 
 use {
+    super::{database::corrupt, queue::lock},
     mosaik_protocol::store::StoreError,
     redb::{BackendError, StorageBackend, backends::FileBackend},
     std::{
@@ -8,7 +9,7 @@ use {
         fs::File,
         io,
         path::{Path, PathBuf},
-        sync::{Arc, Mutex, PoisonError},
+        sync::{Arc, Mutex},
         time::{Duration, Instant},
     },
 };
@@ -212,11 +213,10 @@ impl Medium for FileMedium {
 }
 
 /// The first I/O error that occurred on a file.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 struct Fault {
     operation: &'static str,
-    kind: io::ErrorKind,
-    detail: String,
+    error: io::Error,
 }
 
 /// Wraps the database file for redb. After the first failed write, it refuses all further
@@ -237,19 +237,10 @@ impl Watched {
 
     /// Refuses all further writes.
     pub(super) fn seal(&self) {
-        let mut fault = self.fault.lock().unwrap_or_else(PoisonError::into_inner);
-        fault.get_or_insert_with(|| Fault {
+        lock(&self.fault).get_or_insert_with(|| Fault {
             operation: "use after a fatal error",
-            kind: io::ErrorKind::Other,
-            detail: "the file is sealed".to_owned(),
+            error: io::Error::other("the file is sealed"),
         });
-    }
-
-    fn fault(&self) -> Option<Fault> {
-        self.fault
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
     }
 
     fn watch<T>(
@@ -257,83 +248,54 @@ impl Watched {
         operation: &'static str,
         run: impl FnOnce(&dyn Medium) -> io::Result<T>,
     ) -> io::Result<T> {
-        let mut fault = self.fault.lock().unwrap_or_else(PoisonError::into_inner);
+        let copy = |error: &io::Error| io::Error::new(error.kind(), error.to_string());
+        let mut fault = lock(&self.fault);
         if let Some(earlier) = &*fault {
-            return Err(io::Error::new(earlier.kind, earlier.detail.clone()));
+            return Err(copy(&earlier.error));
         }
         run(&*self.medium).inspect_err(|error| {
-            let detail = error.to_string();
-            *fault = Some(Fault {
-                operation,
-                kind: error.kind(),
-                detail,
-            });
+            let error = copy(error);
+            *fault = Some(Fault { operation, error });
         })
     }
 
     /// Converts a redb error to a [`StoreError`], using the recorded I/O failure if there is one.
     pub(super) fn error(&self, file: &str, error: redb::Error) -> StoreError {
-        let file = file.to_owned();
-        match (error, self.fault()) {
-            (redb::Error::Corrupted(what), _) => StoreError::Corrupt {
-                file,
-                position: "b-tree".to_owned(),
-                what,
-            },
+        match (error, &*lock(&self.fault)) {
+            (redb::Error::Corrupted(what), _) => corrupt(file, "b-tree", what),
             (redb::Error::Io(error), None) if error.kind() == io::ErrorKind::InvalidData => {
                 // redb reports a wrong magic number as `InvalidData`.
-                StoreError::Corrupt {
-                    file,
-                    position: "byte 0".to_owned(),
-                    what: error.to_string(),
-                }
+                corrupt(file, "byte 0", error.to_string())
             }
             (redb::Error::Io(error), None) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                let what = "the file is shorter than its header says".to_owned();
-                StoreError::Corrupt {
-                    file,
-                    position: "end of file".to_owned(),
-                    what,
-                }
+                let what = "the file is shorter than its header says";
+                corrupt(file, "end of file", what)
             }
-            // Never report a failed fsync as the recoverable `NoSpace`, because it is unknown which
-            // data reached the disk.
-            (_, Some(fault)) if fault.operation != "fsync" && is_full(fault.kind) => {
-                StoreError::NoSpace { file }
-            }
-            (
-                _,
-                Some(Fault {
-                    operation,
-                    kind,
-                    detail,
-                }),
-            ) => StoreError::Io {
-                file,
-                operation,
-                kind,
-                detail,
-            },
-            (redb::Error::Io(error), None) => {
-                let (kind, detail) = (error.kind(), error.to_string());
-                StoreError::Io {
-                    file,
-                    operation: "read",
-                    kind,
-                    detail,
-                }
-            }
-            (other, None) => {
-                let (kind, detail) = (io::ErrorKind::Other, other.to_string());
-                StoreError::Io {
-                    file,
-                    operation: "transaction",
-                    kind,
-                    detail,
-                }
-            }
+            (_, Some(fault)) => medium_error(file, fault.operation, &fault.error),
+            (redb::Error::Io(error), None) => io_error(file, "read", &error),
+            (other, None) => io_error(file, "transaction", &io::Error::other(other.to_string())),
         }
     }
+}
+
+pub(super) fn io_error(file: &str, operation: &'static str, error: &io::Error) -> StoreError {
+    StoreError::Io {
+        file: file.to_owned(),
+        operation,
+        kind: error.kind(),
+        detail: error.to_string(),
+    }
+}
+
+/// Converts the error of a [`Medium`], whose disk may be full.
+pub(super) fn medium_error(file: &str, operation: &'static str, error: &io::Error) -> StoreError {
+    // Never report a failed fsync as the recoverable `NoSpace`, because it is unknown which
+    // data reached the disk.
+    if is_full(error.kind()) && operation != "fsync" {
+        let file = file.to_owned();
+        return StoreError::NoSpace { file };
+    }
+    io_error(file, operation, error)
 }
 
 pub(super) fn is_full(kind: io::ErrorKind) -> bool {

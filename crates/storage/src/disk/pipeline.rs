@@ -2,7 +2,7 @@
 
 use {
     super::{
-        queue::lock,
+        queue::{lock, wait},
         scrub::{Done, Order},
     },
     mosaik_protocol::store::{StoreError, WriteBatch},
@@ -131,10 +131,7 @@ impl Pipeline {
             self.changed.notify_all();
         }
         while state.backlog_bytes > BACKLOG_BYTES && state.blocked.is_none() {
-            state = self
-                .changed
-                .wait(state)
-                .unwrap_or_else(PoisonError::into_inner);
+            state = wait(&self.changed, state);
         }
     }
 
@@ -178,10 +175,7 @@ impl Pipeline {
             if let Some(blocked) = &state.blocked {
                 break Err(blocked.clone());
             }
-            state = self
-                .changed
-                .wait(state)
-                .unwrap_or_else(PoisonError::into_inner);
+            state = wait(&self.changed, state);
         };
         state.waiters -= 1;
         result
@@ -198,10 +192,7 @@ impl Pipeline {
             && !idle
         {
             state = match max_wait {
-                None => self
-                    .changed
-                    .wait(state)
-                    .unwrap_or_else(PoisonError::into_inner),
+                None => wait(&self.changed, state),
                 Some(max_wait) => {
                     let waited = self.changed.wait_timeout(state, max_wait);
                     let (state, timeout) = waited.unwrap_or_else(PoisonError::into_inner);

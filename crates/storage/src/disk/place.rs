@@ -16,14 +16,14 @@
 
 use {
     super::{
-        lock::{failed, sync_directory},
+        lock::{failed, remove_if_present, sync_directory},
         medium::{JOURNALS, TABLES},
+        store::random_number,
     },
     mosaik_protocol::store::StoreError,
     std::{
         fmt::Write as _,
         fs::{self, Metadata},
-        hash::{BuildHasher, Hasher, RandomState},
         io::{self, Write as _},
         path::Path,
         time::UNIX_EPOCH,
@@ -103,7 +103,7 @@ pub(super) fn settle(directory: &Path) -> Result<u64, StoreError> {
         Err(error) => return Err(failed(&path, "read", &error)),
     };
     // The id must be unlikely to repeat, but need not be unpredictable.
-    let number = known.unwrap_or_else(|| RandomState::new().build_hasher().finish().max(1));
+    let number = known.unwrap_or_else(random_number);
     match mark(directory, number, None) {
         // On a full disk, keep the existing marker, which is still valid.
         Err(StoreError::NoSpace { .. }) if known.is_some() => Ok(number),
@@ -159,12 +159,7 @@ pub(super) fn mark(
 ) -> Result<(), StoreError> {
     let (new, path) = (directory.join(NEW), directory.join(PLACE));
     // Remove any leftover from an interrupted attempt, so that the marker gets a new creation time.
-    match fs::remove_file(&new) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            return Err(failed(&new, "remove", &error));
-        }
-        _ => {}
-    }
+    remove_if_present(&new)?;
     #[cfg(windows)]
     let created = std::time::SystemTime::now();
     let write = || {
@@ -192,7 +187,7 @@ pub(super) fn mark(
     // store is later treated as a copy, which is safe.
     #[cfg(windows)]
     set_created(&path, created).map_err(|error| failed(&path, "write", &error))?;
-    sync_directory(directory).map_err(|error| failed(directory, "fsync", &error))
+    sync_directory(directory)
 }
 
 /// Durably sets a file's creation time, to undo NTFS "tunneling": a file that takes over a recently

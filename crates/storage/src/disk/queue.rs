@@ -17,6 +17,11 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Waits for a notification. Ignores poisoning, like [`lock`].
+pub(super) fn wait<'m, T>(condvar: &Condvar, guard: MutexGuard<'m, T>) -> MutexGuard<'m, T> {
+    condvar.wait(guard).unwrap_or_else(PoisonError::into_inner)
+}
+
 #[derive(Debug)]
 pub(super) enum Reply {
     Later { handle: Arc<Mailbox>, token: Token },
@@ -152,10 +157,7 @@ impl Slot {
             if let Some(result) = result.take() {
                 return result;
             }
-            result = self
-                .ready
-                .wait(result)
-                .unwrap_or_else(PoisonError::into_inner);
+            result = wait(&self.ready, result);
         }
     }
 
@@ -241,10 +243,7 @@ impl Queue {
                 return false;
             }
             state.pushers += 1;
-            state = self
-                .freed
-                .wait(state)
-                .unwrap_or_else(PoisonError::into_inner);
+            state = wait(&self.freed, state);
             state.pushers -= 1;
         }
         self.push_into(state, pending);
@@ -289,10 +288,7 @@ impl Queue {
                 break;
             }
             state.awaited = Some(1);
-            state = self
-                .arrived
-                .wait(state)
-                .unwrap_or_else(PoisonError::into_inner);
+            state = wait(&self.arrived, state);
         }
         let deadline = Instant::now() + linger;
         while state.waiting.len() < wanted && !state.closed {

@@ -3,7 +3,7 @@
 use {
     super::{
         database::{Database, Reader, group_record},
-        record::{self, GroupRecord, RecordKey, Space},
+        record::{self, GroupRecord, RecordKey, Space, installed_chunks},
     },
     bytes::Bytes,
     mosaik_protocol::store::{Entry, GroupId, Invalid, Position, StoreError},
@@ -19,10 +19,10 @@ pub(super) fn groups_in(database: &Database, reader: &Reader) -> Result<Vec<Grou
     let rows = reader
         .meta
         .range(record::GROUP_KEYS)
-        .map_err(|error| database.error(error.into()))?;
+        .map_err(database.error())?;
     let mut groups = Vec::new();
     for row in rows {
-        let (key, _) = row.map_err(|error| database.error(error.into()))?;
+        let (key, _) = row.map_err(database.error())?;
         let group = record::group_of_key(key.value());
         groups.push(
             group.ok_or_else(|| {
@@ -63,11 +63,7 @@ pub(super) fn visit(
         group,
     };
     scan.log(&record, &mut each)?;
-    let installed = record
-        .state
-        .snapshot
-        .as_ref()
-        .map_or(0, |snapshot| snapshot.chunks);
+    let installed = installed_chunks(&record.state);
     scan.chunks(record.chunks, installed, &mut each)?;
     scan.chunks(record.staging, record.state.staged, &mut each)?;
     Ok(Some(record))
@@ -96,8 +92,8 @@ impl Scan<'_> {
         let mut next = *range.start();
         let keys = (log.0, next)..=(log.0, *range.end());
         let rows = self.reader.records.range(keys);
-        for row in rows.map_err(|error| self.database.error(error.into()))? {
-            let (key, value) = row.map_err(|error| self.database.error(error.into()))?;
+        for row in rows.map_err(self.database.error())? {
+            let (key, value) = row.map_err(self.database.error())?;
             let key = key.value();
             if key != (log.0, next) {
                 return Err(self.damaged(log, next, "the entry is missing"));
@@ -162,7 +158,7 @@ impl Scan<'_> {
     ) -> Result<T, StoreError> {
         let key = (space.0, u64::from(number));
         let value = self.reader.records.get(key);
-        let value = value.map_err(|error| self.database.error(error.into()))?;
+        let value = value.map_err(self.database.error())?;
         let value = value.ok_or_else(|| self.damaged(space, key.1, "the chunk is missing"))?;
         let data = record::decode_chunk(key, value.value());
         let data = data.map_err(|what| self.damaged(space, key.1, what))?;
@@ -180,19 +176,29 @@ pub(super) fn record(
 pub(super) fn term_at(database: &Database, group: GroupId, index: u64) -> Result<u64, StoreError> {
     let reader = database.read()?;
     let record = known(database, &reader, group)?;
-    let key = (record.log.0, index);
+    term_in(database, &reader.records, group, (record.log.0, index))
+}
+
+/// Reads the term of the entry at `key`.
+pub(super) fn term_in(
+    database: &Database,
+    records: &impl ReadableTable<RecordKey, &'static [u8]>,
+    group: GroupId,
+    key: RecordKey,
+) -> Result<u64, StoreError> {
     let damaged = |what| database.corrupt_record(group, key, what);
-    let value = reader
-        .records
-        .get(key)
-        .map_err(|error| database.error(error.into()))?;
+    let value = records.get(key).map_err(database.error())?;
     let value = value.ok_or_else(|| damaged("the entry is missing"))?;
     record::decode_entry(key, value.value())
         .map(|(term, _)| term)
         .map_err(damaged)
 }
 
-fn known(database: &Database, reader: &Reader, group: GroupId) -> Result<GroupRecord, StoreError> {
+pub(super) fn known(
+    database: &Database,
+    reader: &Reader,
+    group: GroupId,
+) -> Result<GroupRecord, StoreError> {
     let record = group_record(database, &reader.meta, group)?;
     record.ok_or(StoreError::Invalid {
         group,
@@ -249,11 +255,7 @@ pub(super) fn chunk(
 ) -> Result<Option<Bytes>, StoreError> {
     let reader = database.read()?;
     let record = known(database, &reader, group)?;
-    let chunks = record
-        .state
-        .snapshot
-        .as_ref()
-        .map_or(0, |snapshot| snapshot.chunks);
+    let chunks = installed_chunks(&record.state);
     if number >= chunks {
         return Ok(None);
     }

@@ -11,7 +11,7 @@ use {
 
 /// The format of new stores. Format 1 has the same records, but its logs contain nothing that 0.8.0 misreads.
 pub(super) const FORMAT: u16 = 2;
-const CHECKSUM_LEN: usize = 8;
+pub(super) const CHECKSUM_LEN: usize = 8;
 
 /// The key prefix shared by the records of one log or one snapshot. Prefixes are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -26,6 +26,11 @@ pub(super) struct GroupRecord {
     pub(super) log: Space,
     pub(super) chunks: Space,
     pub(super) staging: Space,
+}
+
+/// Returns the number of chunks of the installed snapshot.
+pub(super) fn installed_chunks(state: &GroupState) -> u32 {
+    state.snapshot.as_ref().map_or(0, |meta| meta.chunks)
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,7 +93,7 @@ pub(super) fn garbage_key(space: Space) -> [u8; 9] {
     key
 }
 
-fn checksum(key: &[u8], body: &[u8]) -> [u8; CHECKSUM_LEN] {
+pub(super) fn checksum(key: &[u8], body: &[u8]) -> [u8; CHECKSUM_LEN] {
     let mut hasher = blake3::Hasher::new();
     hasher.update(key).update(body);
     let mut sum = [0; CHECKSUM_LEN];

@@ -6,7 +6,7 @@
 use {
     super::{
         database::{Database, META, RECORDS, guard},
-        lock::{Access, failed, media},
+        lock::{Access, exists, failed, media, remove_if_present},
         medium::{Medium, SyncObserver, TABLES},
         queue::lock,
         shared::Shared,
@@ -57,19 +57,11 @@ pub(super) fn interrupted(why: &str) -> StoreError {
 /// Removes an unfinished copy, and undoes an unfinished [`replace_in_steps`].
 pub(super) fn clear(directory: &Path) -> Result<(), StoreError> {
     let (tables, replaced) = (directory.join(TABLES), directory.join(REPLACED));
-    let exists = |path: &Path| (path.try_exists()).map_err(|error| failed(path, "find", &error));
     if !exists(&tables)? && exists(&replaced)? {
         fs::rename(&replaced, &tables).map_err(|error| failed(&tables, "rename", &error))?;
     }
-    for path in [directory.join(SCRUBBED), replaced] {
-        match fs::remove_file(&path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(failed(&path, "remove", &error));
-            }
-            _ => {}
-        }
-    }
-    Ok(())
+    remove_if_present(&directory.join(SCRUBBED))?;
+    remove_if_present(&replaced)
 }
 
 /// Replaces the tables, which are still open, with the copy.
@@ -166,23 +158,21 @@ fn copy_table<K: redb::Key>(
     (to, definition): (&Database, redb::TableDefinition<'_, K, &'static [u8]>),
     wanted: &dyn Fn() -> bool,
 ) -> Result<(), StoreError> {
-    let mut rows = source.iter().map_err(|error| from.error(error.into()))?;
+    let mut rows = source.iter().map_err(from.error())?;
     while wanted() {
         let (txn, mut bytes) = (to.begin_write(true)?, 0);
-        let mut table = txn
-            .open_table(definition)
-            .map_err(|error| to.error(error.into()))?;
+        let mut table = txn.open_table(definition).map_err(to.error())?;
         while bytes < TRANSACTION_BYTES
             && let Some(row) = rows.next()
         {
-            let (key, value) = row.map_err(|error| from.error(error.into()))?;
+            let (key, value) = row.map_err(from.error())?;
             bytes += value.value().len();
             table
                 .insert(key.value(), value.value())
-                .map_err(|error| to.error(error.into()))?;
+                .map_err(to.error())?;
         }
         drop(table);
-        txn.commit().map_err(|error| to.error(error.into()))?;
+        txn.commit().map_err(to.error())?;
         if bytes < TRANSACTION_BYTES {
             return Ok(());
         }

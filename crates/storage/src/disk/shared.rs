@@ -3,7 +3,7 @@
 use {
     super::{
         OpenError,
-        database::{Database, guard},
+        database::{Database, corrupt, guard},
         lock::DirectoryLock,
         medium::Medium,
         pipeline::Pipeline,
@@ -190,11 +190,7 @@ impl Shared {
                 Ok((node, is_released))
             }
             Err(OpenError::Store(error)) => Err(error),
-            Err(other) => Err(super::database::corrupt(
-                &self.file,
-                "header",
-                other.to_string(),
-            )),
+            Err(other) => Err(corrupt(&self.file, "header", other.to_string())),
         }
     }
 
@@ -219,6 +215,18 @@ impl Shared {
         status.store.get_or_insert_with(|| error.stopped());
         if let Some(database) = lock(&self.database).take() {
             database.seal();
+        }
+    }
+
+    /// Stops the store, and fails those who wait for the tables.
+    pub(super) fn give_up(&self, error: &StoreError) {
+        self.stop(error);
+        self.pipeline.set_blocked(error.stopped());
+    }
+
+    pub(super) fn give_up_if_fatal(&self, error: &StoreError) {
+        if error.is_fatal() {
+            self.give_up(error);
         }
     }
 

@@ -9,7 +9,7 @@ use {
         frame::StoreId,
         journal::Journal,
         lock::{DirectoryLock, OpenError, failed, open_files, open_files_read_only, set_aside},
-        medium::{Media, SyncObserver},
+        medium::{Media, SyncObserver, io_error},
         pipeline::Pipeline,
         place,
         queue::{Mailbox, Pending, Queue, Reply, Slot, lock},
@@ -22,6 +22,7 @@ use {
         view::View,
         writer::Writer,
     },
+    crate::checked_size,
     bytes::Bytes,
     core::{ops::RangeInclusive, task::Waker},
     mosaik_protocol::store::{
@@ -520,12 +521,7 @@ impl DiskStore {
             let shared = Arc::clone(&shared);
             let builder = thread::Builder::new().name(name.to_owned());
             let handle = builder.spawn(move || run_thread(&shared, run));
-            let handle = handle.map_err(|error| StoreError::Io {
-                file: file.clone(),
-                operation: "thread spawn",
-                kind: error.kind(),
-                detail: error.to_string(),
-            })?;
+            let handle = handle.map_err(|error| io_error(&file, "thread spawn", &error))?;
             lock(&thread.handles).push(handle);
             Ok(())
         };
@@ -558,12 +554,7 @@ impl DiskStore {
     /// Checks that the store is writable and the batch is within the size limit. Returns its size.
     fn check(&self, batch: &WriteBatch) -> Result<usize, StoreError> {
         self.check_writable()?;
-        let (bytes, limit) = (batch.size_bytes(), self.shared.queue.limits().batch_bytes);
-        if bytes > limit {
-            Err(StoreError::TooLarge { bytes, limit })
-        } else {
-            Ok(bytes)
-        }
+        checked_size(batch, self.shared.queue.limits())
     }
 
     /// Runs a read for `group`. If it finds corruption, the store stops serving that group.
@@ -619,7 +610,7 @@ fn space_to_open(directory: &Path) -> Result<u64, OpenError> {
 }
 
 /// Returns a non-zero random number. Not suitable for secrets.
-fn random_number() -> u64 {
+pub(super) fn random_number() -> u64 {
     RandomState::new().build_hasher().finish().max(1)
 }
 

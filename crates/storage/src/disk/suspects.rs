@@ -6,11 +6,11 @@
 use {
     super::{
         DiskStore,
-        lock::{failed, sync_directory},
+        lock::{exists, failed, remove_if_present, sync_directory},
         private,
     },
     mosaik_protocol::store::{GroupId, LogStore, StoreError},
-    std::{fs, io, path::PathBuf},
+    std::path::PathBuf,
 };
 
 impl DiskStore {
@@ -25,25 +25,17 @@ impl DiskStore {
             let created = private::options().create(true).truncate(true).open(&path);
             created.map_err(|error| failed(&path, "create", &error))?;
         }
-        sync_directory(self.directory()).map_err(|error| failed(self.directory(), "fsync", &error))
+        sync_directory(self.directory())
     }
 
     /// Returns whether the store has dropped a [damaged tail](Self::damaged_tail), now or earlier,
     /// since `group` was last [cleared](Self::clear_suspect).
     pub fn is_suspect(&self, group: GroupId) -> Result<bool, StoreError> {
-        let path = self.suspect_file(group);
-        path.try_exists()
-            .map_err(|error| failed(&path, "find", &error))
+        exists(&self.suspect_file(group))
     }
 
     /// Records that `group` has made up for any writes that it lost.
     pub fn clear_suspect(&self, group: GroupId) -> Result<(), StoreError> {
-        let path = self.suspect_file(group);
-        match fs::remove_file(&path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(failed(&path, "remove", &error))
-            }
-            _ => Ok(()),
-        }
+        remove_if_present(&self.suspect_file(group))
     }
 }

@@ -169,12 +169,9 @@ impl Writer {
         self.journal_frame(Vec::new())?;
         self.shared.pipeline.wait_checkpoint(self.journal.last())?;
         self.groups.retain(|_, ahead| ahead.state.is_some());
-        self.journal.wipe().inspect_err(|error| {
-            if error.is_fatal() {
-                self.shared.stop(error);
-                self.shared.pipeline.set_blocked(error.stopped());
-            }
-        })
+        self.journal
+            .wipe()
+            .inspect_err(|error| self.shared.give_up_if_fatal(error))
     }
 
     /// Fails unless enough disk space is reserved to apply the current frame to the tables.
@@ -203,12 +200,10 @@ impl Writer {
         if must_be_applied > 0 {
             pipeline.wait_checkpoint(must_be_applied)?;
         }
-        let sequence = self.journal.append(&mut self.frame).inspect_err(|error| {
-            if error.is_fatal() {
-                self.shared.stop(error);
-                self.shared.pipeline.set_blocked(error.stopped());
-            }
-        })?;
+        let sequence = self
+            .journal
+            .append(&mut self.frame)
+            .inspect_err(|error| self.shared.give_up_if_fatal(error))?;
         let take = |pending: &mut Pending| {
             let empty = WriteBatch::new(pending.batch.group);
             mem::replace(&mut pending.batch, empty)

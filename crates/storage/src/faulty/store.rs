@@ -2,7 +2,7 @@
 
 use {
     super::SplitMix,
-    crate::MemoryStore,
+    crate::{MemoryStore, checked_size},
     bytes::Bytes,
     core::{mem, ops::RangeInclusive, task::Waker},
     mosaik_protocol::store::{
@@ -172,9 +172,7 @@ impl<S: LogStore> FaultyStore<S> {
         batch: WriteBatch,
         fault: Option<Fault>,
     ) -> Result<(), StoreError> {
-        if let Some(stopped) = self.stopped_at(batch.group) {
-            return Err(stopped);
-        }
+        self.check_running(batch.group)?;
         match fault {
             None => self.durable.write(batch),
             Some(Fault::NoSpace) => Err(StoreError::NoSpace {
@@ -187,11 +185,9 @@ impl<S: LogStore> FaultyStore<S> {
         }
     }
 
-    fn stopped_at(&self, group: GroupId) -> Option<StoreError> {
-        self.stopped
-            .as_ref()
-            .or_else(|| self.damaged.get(&group))
-            .cloned()
+    fn check_running(&self, group: GroupId) -> Result<(), StoreError> {
+        let stopped = self.stopped.as_ref().or_else(|| self.damaged.get(&group));
+        stopped.cloned().map_or(Ok(()), Err)
     }
 
     fn wake(&self) {
@@ -290,14 +286,13 @@ impl<S: LogStore> LogStore for FaultyStore<S> {
     }
 
     fn submit(&mut self, batch: WriteBatch) -> Result<Token, SubmitError> {
-        let (bytes, limit) = (batch.size_bytes(), self.limits.batch_bytes);
-        if bytes > limit {
-            let reason = StoreError::TooLarge { bytes, limit };
-            return Err(SubmitError::Refused {
-                batch: Box::new(batch),
-                reason,
-            });
-        }
+        let bytes = match checked_size(&batch, &self.limits) {
+            Ok(bytes) => bytes,
+            Err(reason) => {
+                let batch = Box::new(batch);
+                return Err(SubmitError::Refused { batch, reason });
+            }
+        };
         let count = self.unsynced.len() + self.completions.len();
         let fits = self.unsynced_bytes + bytes <= self.limits.queued_bytes;
         if count >= self.limits.queued_batches || !(fits || count == 0) {
@@ -325,10 +320,7 @@ impl<S: LogStore> LogStore for FaultyStore<S> {
     }
 
     fn write(&mut self, batch: WriteBatch) -> Result<(), StoreError> {
-        let (bytes, limit) = (batch.size_bytes(), self.limits.batch_bytes);
-        if bytes > limit {
-            return Err(StoreError::TooLarge { bytes, limit });
-        }
+        checked_size(&batch, &self.limits)?;
         self.sync(usize::MAX);
         let fault = self.draw_fault();
         let result = self.end_of(None, batch, fault);
@@ -339,10 +331,8 @@ impl<S: LogStore> LogStore for FaultyStore<S> {
     }
 
     fn load(&mut self, group: GroupId) -> Result<Option<GroupState>, StoreError> {
-        match self.stopped_at(group) {
-            Some(stopped) => Err(stopped),
-            None => self.durable.load(group),
-        }
+        self.check_running(group)?;
+        self.durable.load(group)
     }
 
     fn entries(
@@ -351,16 +341,12 @@ impl<S: LogStore> LogStore for FaultyStore<S> {
         range: RangeInclusive<u64>,
         max_bytes: usize,
     ) -> Result<Vec<Entry>, StoreError> {
-        match self.stopped_at(group) {
-            Some(stopped) => Err(stopped),
-            None => self.durable.entries(group, range, max_bytes),
-        }
+        self.check_running(group)?;
+        self.durable.entries(group, range, max_bytes)
     }
 
     fn chunk(&mut self, group: GroupId, number: u32) -> Result<Option<Bytes>, StoreError> {
-        match self.stopped_at(group) {
-            Some(stopped) => Err(stopped),
-            None => self.durable.chunk(group, number),
-        }
+        self.check_running(group)?;
+        self.durable.chunk(group, number)
     }
 }
