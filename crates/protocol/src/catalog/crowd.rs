@@ -192,8 +192,7 @@ impl<A: Authority> Catalog<A> {
     }
 
     fn topics_of(&self, peer: &NodeKey) -> &[Topic] {
-        let slot = self.store.up().get(peer);
-        let slot = slot.or_else(|| self.store.down().get(peer));
+        let slot = self.store.slot(peer);
         slot.map_or(&[], |slot| &slot.record.topics)
     }
 
@@ -447,19 +446,13 @@ impl<A: Authority> Catalog<A> {
         let Some(own) = self.own() else { return };
         let is_new = |topic| !self.view.called.contains(topic);
         let has_new_topic = own.record.topics.iter().any(is_new);
-        let bytes = own.record.bytes.clone();
         if has_new_topic && self.view.may_call() <= now {
             return self.call(now, out);
         }
         if has_new_topic {
             self.view.call_at(self.view.may_call());
         }
-        let gossip = if self.config.fits_gossip(bytes.len()) {
-            Some(Gossip::Entry(bytes))
-        } else {
-            self.announce(now, Purpose::Alive).map(Gossip::Announcement)
-        };
-        if let Some(gossip) = gossip {
+        if let Some(gossip) = self.own_gossip(now) {
             self.flood(None, &self.config.me, &gossip, out);
         }
     }
@@ -603,7 +596,7 @@ impl<A: Authority> Catalog<A> {
         let more = false;
         self.send(from, &Message::End { session, more }, out);
         let topics = common(self.own_topics(), self.topics_of(&from));
-        self.open_shared(now, from, topics, out);
+        self.open(now, from, false, Some(topics), out);
     }
 
     fn send_sample(&mut self, to: NodeKey, out: &mut Outputs) {

@@ -493,15 +493,18 @@ impl<A: Authority> Catalog<A> {
         if self.view.is_on {
             return self.publish_change(now, out);
         }
-        let Some(own) = self.own() else { return };
-        let entry = Gossip::Entry(own.record.bytes.clone());
-        let gossip = if self.config.fits_gossip(own.record.bytes.len()) {
-            Some(entry)
+        if let Some(gossip) = self.own_gossip(now) {
+            Self::broadcast(&gossip, out);
+        }
+    }
+
+    /// Returns this node's entry, or a new announcement if the entry is too large for gossip.
+    pub(super) fn own_gossip(&mut self, now: Instant) -> Option<Gossip> {
+        let bytes = &self.own()?.record.bytes;
+        if self.config.fits_gossip(bytes.len()) {
+            Some(Gossip::Entry(bytes.clone()))
         } else {
             self.announce(now, Purpose::Alive).map(Gossip::Announcement)
-        };
-        if let Some(gossip) = gossip {
-            Self::broadcast(&gossip, out);
         }
     }
 

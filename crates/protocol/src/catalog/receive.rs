@@ -82,9 +82,7 @@ impl<A: Authority> Catalog<A> {
     }
 
     fn knows(&self, peer: &NodeKey) -> bool {
-        self.store.up().contains_key(peer)
-            || self.store.down().contains_key(peer)
-            || *peer == self.config.me
+        self.store.slot(peer).is_some() || *peer == self.config.me
     }
 
     /// Handles an entry that this node did not request. In a large network, also forwards the
@@ -438,9 +436,7 @@ impl<A: Authority> Catalog<A> {
         }
         // Accept a suspicion even if its reporter is marked down. Otherwise two nodes that have
         // marked each other down would ignore each other's suspicions and never refute them.
-        let reporter_known = self.store.up().contains_key(&suspicion.reporter)
-            || self.store.down().contains_key(&suspicion.reporter);
-        if !reporter_known {
+        if self.store.slot(&suspicion.reporter).is_none() {
             return Err(Refusal::Stranger);
         }
         if !suspicion.verify(&self.config.network, &self.authority) {

@@ -209,6 +209,11 @@ impl Store {
         &self.down
     }
 
+    /// Returns a peer's slot, whether the peer is up or down.
+    pub(super) fn slot(&self, peer: &NodeKey) -> Option<&Slot> {
+        self.up.get(peer).or_else(|| self.down.get(peer))
+    }
+
     pub(super) fn farewell_of(&self, peer: &NodeKey) -> Option<&Farewell> {
         self.farewells.get(peer)
     }
@@ -225,16 +230,8 @@ impl Store {
     ) -> impl Iterator<Item = &Slot> {
         // A hostile peer can send an empty or reversed range, on which `BTreeMap::range` may panic.
         let end = end.map_or(Bound::Unbounded, |end| Bound::Excluded(end.max(first)));
-        let first = match end {
-            Bound::Excluded(end) if end == first => Bound::Excluded(first),
-            _ => Bound::Included(first),
-        };
-        let empty = matches!((first, end), (Bound::Excluded(a), Bound::Excluded(b)) if a == b);
-        let bounds = if empty { None } else { Some((first, end)) };
-        bounds
-            .into_iter()
-            .flat_map(|bounds| self.up.range(bounds))
-            .map(|(_, slot)| slot)
+        let range = self.up.range((Bound::Included(first), end));
+        range.map(|(_, slot)| slot)
     }
 
     /// Like [`Store::range`], but returns only the entries in `scope`.
@@ -337,10 +334,7 @@ impl Store {
             return false;
         }
         let rank = (item.version, item.digest);
-        match (self.up.get(&item.peer), self.down.get(&item.peer)) {
-            (Some(slot), _) | (_, Some(slot)) => rank > slot.rank(),
-            _ => true,
-        }
+        self.slot(&item.peer).is_none_or(|slot| rank > slot.rank())
     }
 
     pub(super) fn admit(
@@ -359,8 +353,7 @@ impl Store {
         self.check_time(wall, latest.issued)?;
         self.check_departed(&record.peer, record.version)?;
         let peer = record.peer;
-        let known = self.up.get(&peer).or_else(|| self.down.get(&peer));
-        if let Some(slot) = known {
+        if let Some(slot) = self.slot(&peer) {
             let rank = (record.version, record.digest);
             if rank < slot.rank() {
                 return Err(Refusal::Superseded);
@@ -400,7 +393,7 @@ impl Store {
         self.check_time(wall, announcement.issued)?;
         self.check_departed(&announcement.peer, announcement.version)?;
         let peer = &announcement.peer;
-        let Some(slot) = self.up.get(peer).or_else(|| self.down.get(peer)) else {
+        let Some(slot) = self.slot(peer) else {
             return Ok(EntryStatus::Missing);
         };
         let rank = (announcement.version, announcement.digest);
@@ -446,12 +439,7 @@ impl Store {
         self.check_time(wall, farewell.issued)?;
         let newer_entry = |slot: &Slot| slot.record.version > farewell.version;
         let peer = &farewell.peer;
-        if self
-            .up
-            .get(peer)
-            .or_else(|| self.down.get(peer))
-            .is_some_and(newer_entry)
-        {
+        if self.slot(peer).is_some_and(newer_entry) {
             return Err(Refusal::Superseded);
         }
         match self.farewells.get(peer) {
@@ -465,8 +453,7 @@ impl Store {
     /// Replaces a peer's entry with its leave message. Returns the version if the peer was up.
     pub(super) fn depart(&mut self, farewell: Farewell) -> Option<Version> {
         let peer = farewell.peer;
-        let version = self.up.get(&peer).map(|slot| slot.record.version);
-        self.take(&peer);
+        let version = self.forget(&peer);
         if let Some(older) = self.farewells.insert(peer, farewell) {
             self.farewells_by_age.remove(&(older.issued, peer));
         }
@@ -516,9 +503,7 @@ impl Store {
             .take_while(|(issued, _)| self.is_purged(wall, *issued));
         let aged = aged.find(|(_, peer)| *peer != self.me).copied();
         let (_, peer) = aged.or_else(|| self.purge_ahead(wall))?;
-        let visible = self.up.get(&peer).map(|slot| slot.record.version);
-        self.take(&peer);
-        Some((peer, visible))
+        Some((peer, self.forget(&peer)))
     }
 
     /// Finds an entry dated in the future, if the clock was set back over `purge_after` ago.
@@ -574,7 +559,7 @@ impl Store {
 
     /// Evicts down peers, oldest first, until an entry of `len` bytes for `peer` fits.
     fn reserve(&mut self, peer: &NodeKey, len: usize) -> Result<(), Refusal> {
-        let replaced = self.up.get(peer).or_else(|| self.down.get(peer));
+        let replaced = self.slot(peer);
         let (old_entries, old_bytes) = replaced.map_or((0, 0), |slot| (1, slot.record.bytes.len()));
         loop {
             let entries = self.up.len() + self.down.len() - old_entries + 1;

@@ -132,18 +132,9 @@ impl<A: Authority> Catalog<A> {
         self.open(now, peer, requested, topics, out);
     }
 
-    /// Starts comparing only the entries that have one of `topics` or that every node keeps.
-    pub(super) fn open_shared(
-        &mut self,
-        now: Instant,
-        peer: NodeKey,
-        topics: Vec<Topic>,
-        out: &mut Outputs,
-    ) {
-        self.open(now, peer, false, Some(topics), out);
-    }
-
-    fn open(
+    /// Starts a comparison. With `topics`, it covers only the entries that have one of them or
+    /// that every node keeps.
+    pub(super) fn open(
         &mut self,
         now: Instant,
         peer: NodeKey,
@@ -277,11 +268,7 @@ impl<A: Authority> Catalog<A> {
         if partners.is_empty() || (linked && !self.links.is_empty()) {
             partners.clone_from(&self.links);
         }
-        if partners.is_empty() {
-            return None;
-        }
-        let chosen = self.prng.below(partners.len());
-        partners.into_iter().nth(chosen)
+        self.choose(partners)
     }
 
     /// Picks the peer to compare catalogs with in a large network: with equal probability, one of
@@ -299,6 +286,10 @@ impl<A: Authority> Catalog<A> {
         let is_topic_peer = !topic_peers.is_empty() && (growing || self.prng.below(2) == 0);
         let is_topic_peer = is_topic_peer || others.is_empty();
         let partners = if is_topic_peer { topic_peers } else { others };
+        self.choose(partners)
+    }
+
+    fn choose(&mut self, partners: BTreeSet<NodeKey>) -> Option<NodeKey> {
         if partners.is_empty() {
             return None;
         }

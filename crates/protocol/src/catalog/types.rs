@@ -4,7 +4,7 @@ use {
     super::io::EntryFault,
     bytes::Bytes,
     core::fmt,
-    mosaik_primitives::{Digest, time::UnixMillis},
+    mosaik_primitives::{Digest, ShowShort, time::UnixMillis},
     serde::{Deserialize, Serialize},
 };
 
@@ -14,9 +14,7 @@ pub struct NodeKey(pub [u8; 32]);
 
 impl fmt::Debug for NodeKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0[..5]
-            .iter()
-            .try_for_each(|byte| write!(f, "{byte:02x}"))
+        self.0.show_short(f)
     }
 }
 

@@ -110,14 +110,8 @@ impl Unproven {
 
     /// Removes the reports that were not proven in time, and returns the sender of each.
     pub(super) fn expired(&mut self, now: Instant) -> Vec<Option<NodeKey>> {
-        let mut expired = Vec::new();
-        self.0.retain(|_, waiting| {
-            if waiting.until <= now {
-                expired.push(waiting.route.from);
-            }
-            waiting.until > now
-        });
-        expired
+        let expired = self.0.extract_if(.., |_, waiting| waiting.until <= now);
+        expired.map(|(_, waiting)| waiting.route.from).collect()
     }
 
     pub(super) fn next_deadline(&self) -> Instant {

@@ -4,7 +4,7 @@
 //! numbers only commands, from 1, and is visible to users: elections and membership changes do not
 //! advance it.
 
-use core::fmt;
+use {core::fmt, mosaik_primitives::ShowShort};
 
 macro_rules! counter {
     ($(#[$doc:meta])* $name:ident) => {
@@ -87,12 +87,6 @@ impl Term {
     }
 }
 
-fn short(f: &mut fmt::Formatter<'_>, bytes: &[u8; 32]) -> fmt::Result {
-    bytes[..5]
-        .iter()
-        .try_for_each(|byte| write!(f, "{byte:02x}"))
-}
-
 macro_rules! key {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
@@ -101,13 +95,13 @@ macro_rules! key {
 
         impl fmt::Debug for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                short(f, &self.0)
+                self.0.show_short(f)
             }
         }
 
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                short(f, &self.0)
+                self.0.show_short(f)
             }
         }
     };

@@ -3,11 +3,13 @@
 use {
     super::{
         ancestry::Ancestry,
-        ids::{Index, Lineage, LogIndex, Member, PeerKey, Position, Term},
+        ids::{Index, Lineage, LogIndex, Member, Position, Term},
         membership::Membership,
-        profile::{Volatile, get_former, get_volatile, put_former, put_volatile},
+        profile::{Volatile, get_former, get_volatile, put_volatile},
         window::Window,
-        wire::{Reader, WireError, put_member, put_option_member, put_position, put_varint},
+        wire::{
+            Reader, WireError, put_member, put_members, put_option_member, put_position, put_varint,
+        },
     },
     bytes::{BufMut, Bytes, BytesMut},
     mosaik_primitives::time::UnixMillis,
@@ -117,7 +119,7 @@ impl HardState {
             self.history.encode(&mut buf);
         }
         if has_former {
-            put_former(&mut buf, &self.history.former);
+            put_members(&mut buf, &self.history.former);
         }
         buf.freeze()
     }
@@ -130,7 +132,7 @@ impl HardState {
             return Err(WireError::UnknownVersion(version));
         }
         let mut state = Self {
-            member: Member::new(PeerKey(reader.array()?), reader.u64_le()?),
+            member: reader.member()?,
             lineage: Lineage(reader.array()?),
             term: Term(reader.varint()?),
             vote: reader.option_member()?,
@@ -195,11 +197,7 @@ impl SnapshotMeta {
 
     /// Reads what [`SnapshotMeta::encode`] wrote.
     pub fn decode(bytes: Bytes) -> Result<Self, WireError> {
-        let mut reader = Reader::new(bytes);
-        match reader.u8()? {
-            SNAPSHOT_VERSION => {}
-            version => return Err(WireError::UnknownVersion(version)),
-        }
+        let mut reader = Reader::versioned(bytes, SNAPSHOT_VERSION)?;
         let meta = Self {
             last: reader.position()?,
             commands: Index(reader.varint()?),

@@ -114,6 +114,11 @@ impl<'t> Parser<'t> {
         &rest[..rest.find(|c| !is_name_part(c)).unwrap_or(rest.len())]
     }
 
+    fn peek_digits(&self) -> &'t str {
+        let rest = self.rest();
+        &rest[..rest.bytes().take_while(u8::is_ascii_digit).count()]
+    }
+
     fn word(&mut self, word: &str) -> bool {
         let found = self.peek_word() == word;
         if found {
@@ -167,10 +172,7 @@ impl<'t> Parser<'t> {
     }
 
     fn count<T: FromStr>(&mut self) -> Parsed<T> {
-        let rest = self.rest();
-        let digits = &rest[..rest
-            .find(|c: char| !c.is_ascii_digit())
-            .unwrap_or(rest.len())];
+        let digits = self.peek_digits();
         if digits.is_empty() {
             return self.expected("a whole number");
         }
@@ -289,16 +291,13 @@ impl<'t> Parser<'t> {
 
     /// Parses a name or an index, but not the white space after it.
     fn segment(&mut self, must_be_name: bool) -> Parsed<String> {
-        let rest = self.rest();
-        if rest.starts_with('`') {
+        if self.rest().starts_with('`') {
             return self.quoted();
         }
-        let digits = rest
-            .find(|c: char| !c.is_ascii_digit())
-            .unwrap_or(rest.len());
+        let digits = self.peek_digits();
         let segment = match self.peek_word() {
-            "" if must_be_name || digits == 0 => return self.expected("a field"),
-            "" => &rest[..digits],
+            "" if must_be_name || digits.is_empty() => return self.expected("a field"),
+            "" => digits,
             word => word,
         };
         self.position += segment.len();

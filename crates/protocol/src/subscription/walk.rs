@@ -209,10 +209,11 @@ impl Compound<'_> {
     }
 }
 
-macro_rules! integers {
-    ($($method:ident $int:ty)*) => {$(
-        fn $method(mut self, value: $int) -> Result<(), Unreadable> {
-            self.observe(Scalar::Int(i128::from(value)));
+/// Implements the methods for values without parts.
+macro_rules! scalars {
+    ($($method:ident($type:ty) => $scalar:path;)*) => {$(
+        fn $method(mut self, value: $type) -> Result<(), Unreadable> {
+            self.observe($scalar(value.into()));
             Ok(())
         }
     )*};
@@ -229,43 +230,29 @@ impl<'w> Serializer for Walk<'w> {
     type SerializeTupleStruct = Compound<'w>;
     type SerializeTupleVariant = Compound<'w>;
 
-    integers!(
-        serialize_i8 i8 serialize_i16 i16 serialize_i32 i32 serialize_i64 i64 serialize_i128 i128
-        serialize_u8 u8 serialize_u16 u16 serialize_u32 u32 serialize_u64 u64
-    );
-
-    fn serialize_u128(mut self, value: u128) -> Result<(), Unreadable> {
-        self.observe(Scalar::unsigned(value));
-        Ok(())
-    }
-
-    fn serialize_bool(mut self, value: bool) -> Result<(), Unreadable> {
-        self.observe(Scalar::Bool(value));
-        Ok(())
-    }
-
-    fn serialize_f32(mut self, value: f32) -> Result<(), Unreadable> {
-        self.observe(Scalar::Single(value));
-        Ok(())
-    }
-
-    fn serialize_f64(mut self, value: f64) -> Result<(), Unreadable> {
-        self.observe(Scalar::Float(value));
-        Ok(())
+    scalars! {
+        serialize_bool(bool) => Scalar::Bool;
+        serialize_i8(i8) => Scalar::Int;
+        serialize_i16(i16) => Scalar::Int;
+        serialize_i32(i32) => Scalar::Int;
+        serialize_i64(i64) => Scalar::Int;
+        serialize_i128(i128) => Scalar::Int;
+        serialize_u8(u8) => Scalar::Int;
+        serialize_u16(u16) => Scalar::Int;
+        serialize_u32(u32) => Scalar::Int;
+        serialize_u64(u64) => Scalar::Int;
+        serialize_u128(u128) => Scalar::unsigned;
+        serialize_f32(f32) => Scalar::Single;
+        serialize_f64(f64) => Scalar::Float;
+        serialize_bytes(&[u8]) => Scalar::Blob;
     }
 
     fn serialize_char(self, value: char) -> Result<(), Unreadable> {
         self.serialize_str(value.encode_utf8(&mut [0; 4]))
     }
 
-    fn serialize_str(mut self, value: &str) -> Result<(), Unreadable> {
-        self.observe(Scalar::Blob(value.as_bytes()));
-        Ok(())
-    }
-
-    fn serialize_bytes(mut self, value: &[u8]) -> Result<(), Unreadable> {
-        self.observe(Scalar::Blob(value));
-        Ok(())
+    fn serialize_str(self, value: &str) -> Result<(), Unreadable> {
+        self.serialize_bytes(value.as_bytes())
     }
 
     fn serialize_none(mut self) -> Result<(), Unreadable> {
@@ -277,14 +264,12 @@ impl<'w> Serializer for Walk<'w> {
         value.serialize(self)
     }
 
-    fn serialize_unit(mut self) -> Result<(), Unreadable> {
-        self.observe(Scalar::Null);
-        Ok(())
+    fn serialize_unit(self) -> Result<(), Unreadable> {
+        self.serialize_none()
     }
 
-    fn serialize_unit_struct(mut self, _: &'static str) -> Result<(), Unreadable> {
-        self.observe(Scalar::Null);
-        Ok(())
+    fn serialize_unit_struct(self, _: &'static str) -> Result<(), Unreadable> {
+        self.serialize_none()
     }
 
     fn serialize_unit_variant(
@@ -377,41 +362,18 @@ impl Compound<'_> {
     }
 }
 
-macro_rules! compound_items {
-    ($($trait:ident $method:ident)*) => {$(
-        impl ser::$trait for Compound<'_> {
+macro_rules! compounds {
+    ($($of:ident :: $method:ident($($name:ident)?) => $part:ident),*) => {$(
+        impl ser::$of for Compound<'_> {
             type Error = Unreadable;
             type Ok = ();
 
-            fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Unreadable> {
-                self.item(value)
-            }
-
-            fn end(self) -> Result<(), Unreadable> {
-                Ok(())
-            }
-        }
-    )*};
-}
-compound_items!(
-    SerializeSeq serialize_element
-    SerializeTuple serialize_element
-    SerializeTupleStruct serialize_field
-    SerializeTupleVariant serialize_field
-);
-
-macro_rules! compound_fields {
-    ($($trait:ident)*) => {$(
-        impl ser::$trait for Compound<'_> {
-            type Error = Unreadable;
-            type Ok = ();
-
-            fn serialize_field<T: Serialize + ?Sized>(
+            fn $method<T: Serialize + ?Sized>(
                 &mut self,
-                key: &'static str,
+                $($name: &'static str,)?
                 value: &T,
             ) -> Result<(), Unreadable> {
-                self.field(key, value)
+                self.$part($($name,)? value)
             }
 
             fn end(self) -> Result<(), Unreadable> {
@@ -420,7 +382,15 @@ macro_rules! compound_fields {
         }
     )*};
 }
-compound_fields!(SerializeStruct SerializeStructVariant);
+
+compounds!(
+    SerializeSeq::serialize_element() => item,
+    SerializeTuple::serialize_element() => item,
+    SerializeTupleStruct::serialize_field() => item,
+    SerializeTupleVariant::serialize_field() => item,
+    SerializeStruct::serialize_field(name) => field,
+    SerializeStructVariant::serialize_field(name) => field
+);
 
 impl ser::SerializeMap for Compound<'_> {
     type Error = Unreadable;

@@ -27,6 +27,14 @@ const MAX_UNANSWERED_BYTES: usize = 1 << 20;
 /// limits how much of a slow link the resends can use.
 const RESEND_BYTES_PER_HEARTBEAT: usize = 256 << 10;
 
+const fn answer(first: u64, count: u32, verdict: Verdict) -> Body {
+    Body::ForwardAnswer(ForwardAnswer {
+        first,
+        count,
+        verdict,
+    })
+}
+
 impl Core {
     pub(crate) fn propose(&mut self, proposals: Vec<Proposal>, out: &mut Outputs) {
         for proposal in proposals {
@@ -89,12 +97,7 @@ impl Core {
         let term = self.storing.hard().term;
         let last = self.log.window().last(&origin);
         if batch.first > last || mutant!("forward-applied-twice") {
-            let run = OpRun {
-                origin,
-                first: batch.first,
-                count: batch.commands.len() as u32,
-            };
-            let at = self.append_commands(&[run], &batch.commands);
+            let at = self.append_run(origin, batch.first, &batch.commands);
             self.proposals
                 .taken(batch.first, batch.commands.len() as u64, at, term, out);
             return;
@@ -108,12 +111,7 @@ impl Core {
             let count = commands.len() as u64;
             match self.log.window().seen(&origin, first) {
                 Seen::New => {
-                    let run = OpRun {
-                        origin,
-                        first,
-                        count: count as u32,
-                    };
-                    let index = self.append_commands(&[run], &commands);
+                    let index = self.append_run(origin, first, &commands);
                     self.proposals.taken(first, count, index, term, out);
                 }
                 Seen::At(index) => self.proposals.taken(first, count, index, term, out),
@@ -133,6 +131,16 @@ impl Core {
         let (_, mut cx) = self.leading().expect("only leaders append");
         cx.append(&body, bytes);
         first
+    }
+
+    /// Appends the commands of one origin, whose operation ids start at `first`.
+    fn append_run(&mut self, origin: Origin, first: u64, commands: &[Bytes]) -> Index {
+        let run = OpRun {
+            origin,
+            first,
+            count: commands.len() as u32,
+        };
+        self.append_commands(&[run], commands)
     }
 
     /// As follower: sends this member's proposals to the leader.
@@ -181,13 +189,6 @@ impl Core {
 
     pub(crate) fn on_forward(&mut self, from: Member, forward: &Forward, out: &mut Outputs) {
         let count = forward.commands.len() as u32;
-        let answer = |first, count, verdict| {
-            Body::ForwardAnswer(ForwardAnswer {
-                first,
-                count,
-                verdict,
-            })
-        };
         if forward.first == 0 || count == 0 || forward.first.checked_add(count.into()).is_none() {
             violation(from.peer, "forwarded operations with invalid ids", out);
             return;
@@ -219,13 +220,6 @@ impl Core {
 
     fn take_forward(&mut self, from: Member, forward: &Forward, out: &mut Outputs) {
         let origin = Origin::Member(from);
-        let answer = |first, count, verdict| {
-            Body::ForwardAnswer(ForwardAnswer {
-                first,
-                count,
-                verdict,
-            })
-        };
         let (first, count) = (forward.first, forward.commands.len() as u64);
         let mut last = self.log.window().last(&origin);
         if mutant!("forward-applied-twice") {
@@ -247,13 +241,9 @@ impl Core {
         }
         let rest = &forward.commands[known as usize..];
         if !rest.is_empty() {
-            let run = OpRun {
-                origin,
-                first: first + known,
-                count: rest.len() as u32,
-            };
-            let at = self.append_commands(&[run], rest);
-            self.send(from, answer(run.first, run.count, Verdict::At(at)), out);
+            let first = first + known;
+            let at = self.append_run(origin, first, rest);
+            self.send(from, answer(first, rest.len() as u32, Verdict::At(at)), out);
         }
     }
 
@@ -281,12 +271,7 @@ impl Core {
                 }
                 run += 1;
             }
-            let answer = ForwardAnswer {
-                first: at,
-                count: run as u32,
-                verdict: start,
-            };
-            self.send(from, Body::ForwardAnswer(answer), out);
+            self.send(from, answer(at, run as u32, start), out);
             at += run;
         }
     }

@@ -104,10 +104,8 @@ impl Reads {
 
     /// Queues the unanswered reads again for a new leader.
     pub(crate) fn requeue(&mut self) {
-        for (_, waiting, _) in self.asked.drain(..).rev() {
-            for waiting in waiting.into_iter().rev() {
-                self.queue.push_front(waiting);
-            }
+        while let Some((_, waiting, _)) = self.asked.pop_back() {
+            self.take_back(waiting);
         }
     }
 

@@ -101,15 +101,7 @@ impl Core {
         let entries = self
             .log
             .slice(next, self.config.append_bytes, limits::APPEND_ENTRIES);
-        self.send(
-            to,
-            Body::Copy {
-                prev,
-                commit: self.commit,
-                entries,
-            },
-            out,
-        );
+        self.send_entries(to, prev, entries, out);
     }
 
     pub(crate) fn on_fetched_to_copy(
@@ -130,15 +122,16 @@ impl Core {
             .take(limits::APPEND_ENTRIES)
             .cloned()
             .collect();
-        self.send(
-            to,
-            Body::Copy {
-                prev,
-                commit: self.commit,
-                entries,
-            },
-            out,
-        );
+        self.send_entries(to, prev, entries, out);
+    }
+
+    fn send_entries(&mut self, to: Member, prev: Position, entries: Vec<Entry>, out: &mut Outputs) {
+        let copy = Body::Copy {
+            prev,
+            commit: self.commit,
+            entries,
+        };
+        self.send(to, copy, out);
     }
 
     /// Returns the progress of copying a log from `from`, if that peer still has the newest log.

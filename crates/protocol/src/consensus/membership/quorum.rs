@@ -7,7 +7,7 @@ use {
     crate::consensus::{
         config::limits,
         ids::Member,
-        wire::{Reader, WireError, put_member, put_varint},
+        wire::{Reader, WireError, check_limit, put_member, put_members},
     },
     bytes::BytesMut,
 };
@@ -80,13 +80,7 @@ impl Membership {
             replacement: None,
         };
         let mut peers: Vec<_> = this.members().map(|(member, _)| member.peer).collect();
-        if peers.len() > limits::MEMBERS {
-            return Err(WireError::TooLarge {
-                what: "members",
-                len: peers.len() as u64,
-                max: limits::MEMBERS as u64,
-            });
-        }
+        check_limit("members", peers.len() as u64, limits::MEMBERS)?;
         peers.sort_unstable();
         if peers.windows(2).any(|pair| pair[0] == pair[1]) {
             return Err(WireError::Invalid("a peer is a member twice"));
@@ -269,10 +263,7 @@ impl Membership {
 
     pub(crate) fn encode(&self, buf: &mut BytesMut) {
         for list in [&self.voters, &self.learners, &self.observers] {
-            put_varint(buf, list.len() as u64);
-            for member in list {
-                put_member(buf, member);
-            }
+            put_members(buf, list);
         }
     }
 

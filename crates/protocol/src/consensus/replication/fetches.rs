@@ -98,13 +98,8 @@ impl Fetches {
 
     /// Completes the read at `from`. Returns what it was for, and whether it is still valid.
     pub(crate) fn answered(&mut self, from: LogIndex) -> (Vec<Purpose>, bool) {
-        let mut wanted = Vec::new();
-        self.asked.retain(|(at, purpose)| {
-            if *at == from {
-                wanted.push(*purpose);
-            }
-            *at != from
-        });
+        let answered = self.asked.extract_if(.., |(at, _)| *at == from);
+        let wanted: Vec<_> = answered.map(|(_, purpose)| purpose).collect();
         let current = !wanted.contains(&Purpose::Left);
         (wanted, current)
     }

@@ -99,6 +99,11 @@ impl Core {
         }
         self.following.ack_due |= last.index > prev.index;
         self.following.matched = self.following.matched.max(matched);
+        self.adopt_commit(commit, out);
+    }
+
+    /// Follows the leader's commit index, as far as the log is known to match the leader's.
+    fn adopt_commit(&mut self, commit: LogIndex, out: &mut Outputs) {
         let limit = if mutant!("commit-beyond-match") {
             self.log.last_index()
         } else {
@@ -194,12 +199,7 @@ impl Core {
         quiesce: bool,
         out: &mut Outputs,
     ) {
-        let limit = if mutant!("commit-beyond-match") {
-            self.log.last_index()
-        } else {
-            self.following.matched
-        };
-        self.commit_to(commit.min(limit), out);
+        self.adopt_commit(commit, out);
         let matched = self.following.matched;
         let idle = self.commit == self.log.last_index()
             && matched == self.commit

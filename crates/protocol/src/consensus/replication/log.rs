@@ -29,11 +29,32 @@ pub(crate) struct Mark {
     pub(crate) time: UnixMillis,
 }
 
+impl Mark {
+    /// Returns the mark of a snapshot's last entry.
+    pub(crate) const fn of(meta: &SnapshotMeta) -> Self {
+        Self {
+            at: meta.last,
+            commands: meta.commands,
+            time: meta.time,
+        }
+    }
+}
+
 #[derive(Debug)]
 struct Slot {
     mark: Mark,
     count: u32,
     body: Bytes,
+}
+
+impl Slot {
+    fn entry(&self) -> Entry {
+        Entry {
+            index: self.mark.at.index,
+            term: self.mark.at.term,
+            body: self.body.clone(),
+        }
+    }
 }
 
 /// Estimated size of an entry without its body, in bytes.
@@ -56,11 +77,7 @@ pub(crate) struct Log {
 
 impl Log {
     pub(crate) fn after(meta: &SnapshotMeta) -> Self {
-        let edge = Mark {
-            at: meta.last,
-            commands: meta.commands,
-            time: meta.time,
-        };
+        let edge = Mark::of(meta);
         let mut log = Self {
             base: edge,
             edge,
@@ -129,12 +146,7 @@ impl Log {
     }
 
     pub(crate) fn entry(&self, index: LogIndex) -> Option<Entry> {
-        let slot = self.slot(index)?;
-        Some(Entry {
-            index,
-            term: slot.mark.at.term,
-            body: slot.body.clone(),
-        })
+        self.slot(index).map(Slot::entry)
     }
 
     /// Returns the entry at `index`, the number of commands before that entry, and the number
@@ -142,7 +154,7 @@ impl Log {
     pub(crate) fn numbered(&self, index: LogIndex) -> Option<(Entry, Index, u32)> {
         let slot = self.slot(index)?;
         let before = Index(slot.mark.commands.0 - u64::from(slot.count));
-        Some((self.entry(index)?, before, slot.count))
+        Some((slot.entry(), before, slot.count))
     }
 
     /// Returns cached entries starting at `from`. The first entry may exceed `max_bytes`.
@@ -158,16 +170,7 @@ impl Log {
             bytes += slot.body.len() + ENTRY_OVERHEAD;
             bytes <= max_bytes || bytes == slot.body.len() + ENTRY_OVERHEAD
         });
-        wanted
-            .map(|slot| {
-                let Position { term, index } = slot.mark.at;
-                Entry {
-                    index,
-                    term,
-                    body: slot.body.clone(),
-                }
-            })
-            .collect()
+        wanted.map(Slot::entry).collect()
     }
 
     /// Returns the total size of the cached entries after `index`.

@@ -45,27 +45,35 @@ pub(crate) fn replicate_to(
             cx.config.append_bytes,
             limits::APPEND_ENTRIES,
         );
-        let last = entries.last().map(|entry| entry.index);
-        let bytes = entries
-            .iter()
-            .map(|entry| entry.body.len() + ENTRY_OVERHEAD)
-            .sum();
         let prev = Position::new(prev_term, prev);
-        progress.commit_sent = cx.commit;
-        cx.storing.send(
-            member,
-            Body::Append {
-                prev,
-                commit: cx.commit,
-                entries,
-            },
-            out,
-        );
-        if probing {
-            progress.sent_probe();
-        } else if let Some(last) = last {
-            progress.sent(last, bytes);
-        }
+        send_append(member, progress, probing, (prev, entries), cx, out);
+    }
+}
+
+/// Sends `entries`, which follow `prev`, and records them in `progress`.
+fn send_append(
+    member: Member,
+    progress: &mut Progress,
+    probing: bool,
+    (prev, entries): (Position, Vec<Entry>),
+    cx: &mut Cx<'_>,
+    out: &mut Outputs,
+) {
+    let last = entries.last().map(|entry| entry.index);
+    let size = |entry: &Entry| entry.body.len() + ENTRY_OVERHEAD;
+    let bytes = entries.iter().map(size).sum();
+    let append = Body::Append {
+        prev,
+        commit: cx.commit,
+        entries,
+    };
+    cx.storing.send(member, append, out);
+    progress.commit_sent = cx.commit;
+    if probing {
+        progress.sent_probe();
+    } else if let Some(last) = last {
+        progress.mode = Mode::Replicate;
+        progress.sent(last, bytes);
     }
 }
 
@@ -164,7 +172,7 @@ impl Core {
         let wanted = entries.iter().filter(|entry| entry.index >= next);
         // The store limits only bytes, so limit the number of entries here.
         let entries: Vec<_> = wanted.take(limits::APPEND_ENTRIES).cloned().collect();
-        let (Some(prev), Some(last)) = (prev, entries.last().map(|entry| entry.index)) else {
+        let Some(prev) = prev.filter(|_| !entries.is_empty()) else {
             // Offer a snapshot if the entries were compacted in the meantime.
             if entries.is_empty() && cx.snapshot.is_some_and(|meta| meta.last.index >= next) {
                 offer_snapshot(member, progress, &mut cx, out);
@@ -174,21 +182,6 @@ impl Core {
             }
             return;
         };
-        let size = |entry: &Entry| entry.body.len() + ENTRY_OVERHEAD;
-        let bytes = entries.iter().map(size).sum();
-        let commit = cx.commit;
-        let append = Body::Append {
-            prev,
-            commit,
-            entries,
-        };
-        cx.storing.send(member, append, out);
-        progress.commit_sent = commit;
-        if probing {
-            progress.sent_probe();
-        } else {
-            progress.mode = Mode::Replicate;
-            progress.sent(last, bytes);
-        }
+        send_append(member, progress, probing, (prev, entries), &mut cx, out);
     }
 }

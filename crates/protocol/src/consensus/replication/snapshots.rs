@@ -55,15 +55,10 @@ impl Core {
         }
         // After compaction, the log must know how many commands precede its first entry. That
         // count is known only at cached entries and at snapshots, so compact up to one of those.
-        let mark = |meta: &SnapshotMeta| Mark {
-            at: meta.last,
-            commands: meta.commands,
-            time: meta.time,
-        };
         let cut = if upto >= meta.last.index {
-            Some(mark(&meta))
+            Some(Mark::of(&meta))
         } else {
-            let earlier = self.snapshot.as_deref().map(mark);
+            let earlier = self.snapshot.as_deref().map(Mark::of);
             self.log
                 .mark(upto)
                 .or(earlier.filter(|earlier| earlier.at.index <= upto))

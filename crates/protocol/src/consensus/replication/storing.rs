@@ -152,17 +152,8 @@ impl Storing {
 
     /// Sends a message, or holds it back until the hard state is persisted.
     pub(crate) fn send(&mut self, to: Member, body: Body, out: &mut Outputs) {
-        let (lineage, from, term) = (self.hard.lineage, self.hard.member, self.hard.term);
-        self.post(
-            Message {
-                lineage,
-                from,
-                to,
-                term,
-                body,
-            },
-            out,
-        );
+        let message = self.message(self.hard.lineage, self.hard.term, to, body);
+        self.post(message, out);
     }
 
     /// Sends a message to a member of a Raft history (`lineage`) that this node has not joined yet.
@@ -173,29 +164,23 @@ impl Storing {
         body: Body,
         out: &mut Outputs,
     ) {
-        let (from, term) = (self.hard.member, Term::ZERO);
-        self.post(
-            Message {
-                lineage,
-                from,
-                to,
-                term,
-                body,
-            },
-            out,
-        );
+        self.post(self.message(lineage, Term::ZERO, to, body), out);
     }
 
     /// Sends a message at shutdown without waiting for pending writes. It must not depend on them.
     pub(crate) fn send_immediately(&self, to: Member, body: Body, out: &mut Outputs) {
-        let (lineage, from, term) = (self.hard.lineage, self.hard.member, Term::ZERO);
-        out.push(Output::Send(Message {
+        let message = self.message(self.hard.lineage, Term::ZERO, to, body);
+        out.push(Output::Send(message));
+    }
+
+    const fn message(&self, lineage: Lineage, term: Term, to: Member, body: Body) -> Message {
+        Message {
             lineage,
-            from,
+            from: self.hard.member,
             to,
             term,
             body,
-        }));
+        }
     }
 
     fn post(&mut self, message: Message, out: &mut Outputs) {

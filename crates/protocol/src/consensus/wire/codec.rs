@@ -11,7 +11,7 @@ use {
         membership::Preference,
         message::{Body, Forward, ForwardAnswer, Hello, Message, Resubmit, Strength, Verdict},
         profile::Profile,
-        wire::{Reader, WireError, put_member, put_varint},
+        wire::{Reader, WireError, check_limit, put_member, put_varint},
     },
     bytes::{BufMut, Bytes, BytesMut},
 };
@@ -57,19 +57,8 @@ impl Message {
     /// Reads what [`Message::encode`] wrote, at most [`limits::MESSAGE_BYTES`]. Entries and
     /// commands share the memory of `bytes`.
     pub fn decode(bytes: Bytes) -> Result<Self, WireError> {
-        if bytes.len() > limits::MESSAGE_BYTES {
-            let (len, max) = (bytes.len() as u64, limits::MESSAGE_BYTES as u64);
-            return Err(WireError::TooLarge {
-                what: "message",
-                len,
-                max,
-            });
-        }
-        let mut reader = Reader::new(bytes);
-        match reader.u8()? {
-            MESSAGE_VERSION => {}
-            version => return Err(WireError::UnknownVersion(version)),
-        }
+        check_limit("message", bytes.len() as u64, limits::MESSAGE_BYTES)?;
+        let mut reader = Reader::versioned(bytes, MESSAGE_VERSION)?;
         let message = Self {
             lineage: Lineage(reader.array()?),
             from: reader.member()?,

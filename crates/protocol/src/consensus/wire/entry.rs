@@ -6,9 +6,9 @@
 use {
     crate::consensus::{
         config::limits,
-        ids::{GroupKeyId, Lineage, LogIndex, Member, OpRun, Origin, PeerKey, Position, Term},
+        ids::{GroupKeyId, Lineage, LogIndex, Member, OpRun, Origin, Position, Term},
         membership::Membership,
-        wire::{Reader, WireError, put_bytes, put_member, put_varint, varint_len},
+        wire::{Reader, WireError, check_limit, put_bytes, put_member, put_varint, varint_len},
     },
     bytes::{BufMut, Bytes, BytesMut},
     mosaik_primitives::time::UnixMillis,
@@ -308,19 +308,8 @@ impl EntryBody {
     /// Reads what [`EntryBody::encode`] or [`encode_commands`] wrote. Commands share the memory
     /// of `bytes`.
     pub fn decode(bytes: Bytes) -> Result<Self, WireError> {
-        if bytes.len() > limits::ENTRY_BYTES {
-            let (len, max) = (bytes.len() as u64, limits::ENTRY_BYTES as u64);
-            return Err(WireError::TooLarge {
-                what: "entry",
-                len,
-                max,
-            });
-        }
-        let mut reader = Reader::new(bytes);
-        match reader.u8()? {
-            ENTRY_VERSION => {}
-            version => return Err(WireError::UnknownVersion(version)),
-        }
+        check_limit("entry", bytes.len() as u64, limits::ENTRY_BYTES)?;
+        let mut reader = Reader::versioned(bytes, ENTRY_VERSION)?;
         let body = match reader.u8()? {
             NOOP => Self::Noop,
             kind @ (COMMANDS | READ_BACK_COMMANDS) => {
@@ -341,7 +330,7 @@ impl EntryBody {
             RECOVERY => Self::Recovery(Recovery {
                 parent: Lineage(reader.array()?),
                 lineage: Lineage(reader.array()?),
-                survivor: Member::new(PeerKey(reader.array()?), reader.u64_le()?),
+                survivor: reader.member()?,
             }),
             tag => return Err(WireError::UnknownTag { what: "entry", tag }),
         };

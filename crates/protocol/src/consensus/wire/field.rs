@@ -11,8 +11,8 @@ use {
         ids::{GroupKeyId, Index, Lineage, LogIndex, Position, Term},
         state::SnapshotMeta,
         wire::{
-            Reader, WireError, put_bool, put_bytes, put_member, put_option_member, put_position,
-            put_varint,
+            Reader, WireError, check_limit, put_bool, put_bytes, put_member, put_members,
+            put_option_member, put_position, put_varint,
         },
     },
     bytes::{BufMut, Bytes, BytesMut},
@@ -93,10 +93,8 @@ impl Codec<u32> for AtMost {
     }
 
     fn get(self, reader: &mut Reader) -> Result<u32, WireError> {
-        let (what, len, max) = (self.0, reader.varint()?, u64::from(self.1));
-        if len > max {
-            return Err(WireError::TooLarge { what, len, max });
-        }
+        let len = reader.varint()?;
+        check_limit(self.0, len, self.1 as usize)?;
         Ok(len as u32)
     }
 }
@@ -128,10 +126,7 @@ impl Codec<Vec<Bytes>> for Commands {
 
 impl Codec<Vec<Member>> for Members {
     fn put(self, buf: &mut BytesMut, members: &Vec<Member>) {
-        put_varint(buf, members.len() as u64);
-        for member in members {
-            put_member(buf, member);
-        }
+        put_members(buf, members);
     }
 
     fn get(self, reader: &mut Reader) -> Result<Vec<Member>, WireError> {

@@ -10,6 +10,6 @@ pub mod profile;
 
 pub use primitives::WireError;
 pub(super) use primitives::{
-    Reader, put_bool, put_bytes, put_member, put_option_member, put_position, put_varint,
-    varint_len,
+    Reader, check_limit, put_bool, put_bytes, put_member, put_members, put_option_member,
+    put_position, put_varint, varint_len,
 };

@@ -47,6 +47,15 @@ pub enum WireError {
     Invalid(&'static str),
 }
 
+/// Fails if `len` exceeds the limit `max`.
+pub(crate) const fn check_limit(what: &'static str, len: u64, max: usize) -> Result<(), WireError> {
+    let max = max as u64;
+    if len > max {
+        return Err(WireError::TooLarge { what, len, max });
+    }
+    Ok(())
+}
+
 pub(crate) fn put_bytes(buf: &mut BytesMut, bytes: &[u8]) {
     put_varint(buf, bytes.len() as u64);
     buf.extend_from_slice(bytes);
@@ -59,6 +68,13 @@ pub(crate) fn put_bool(buf: &mut BytesMut, value: bool) {
 pub(crate) fn put_member(buf: &mut BytesMut, member: &Member) {
     buf.extend_from_slice(&member.peer.0);
     buf.put_u64_le(member.incarnation);
+}
+
+pub(crate) fn put_members(buf: &mut BytesMut, members: &[Member]) {
+    put_varint(buf, members.len() as u64);
+    for member in members {
+        put_member(buf, member);
+    }
 }
 
 pub(crate) fn put_option_member(buf: &mut BytesMut, member: Option<&Member>) {
@@ -82,6 +98,15 @@ impl Reader {
         Self(bytes)
     }
 
+    /// Starts after the first byte, which must be the format's `version`.
+    pub(crate) fn versioned(bytes: Bytes, version: u8) -> Result<Self, WireError> {
+        let mut reader = Self(bytes);
+        match reader.u8()? {
+            found if found == version => Ok(reader),
+            found => Err(WireError::UnknownVersion(found)),
+        }
+    }
+
     pub(crate) fn remaining(&self) -> usize {
         self.0.len()
     }
@@ -99,9 +124,7 @@ impl Reader {
     }
 
     pub(crate) fn u8(&mut self) -> Result<u8, WireError> {
-        let byte = *self.0.first().ok_or(WireError::Truncated)?;
-        self.0.advance(1);
-        Ok(byte)
+        self.array().map(u8::from_le_bytes)
     }
 
     pub(crate) fn u64_le(&mut self) -> Result<u64, WireError> {
@@ -134,13 +157,7 @@ impl Reader {
         min_bytes: usize,
     ) -> Result<usize, WireError> {
         let len = self.varint()?;
-        if len > max as u64 {
-            return Err(WireError::TooLarge {
-                what,
-                len,
-                max: max as u64,
-            });
-        }
+        check_limit(what, len, max)?;
         if len as usize * min_bytes > self.remaining() {
             return Err(WireError::Truncated);
         }

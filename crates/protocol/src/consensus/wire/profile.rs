@@ -6,7 +6,7 @@ use {
         ancestry::Ancestry,
         config::limits,
         ids::{Index, LogIndex, Member, Position},
-        wire::{Reader, WireError, put_bool, put_member, put_position, put_varint},
+        wire::{Reader, WireError, put_bool, put_member, put_members, put_position, put_varint},
     },
     bytes::BytesMut,
     core::num::NonZeroU64,
@@ -73,7 +73,7 @@ impl Profile {
         self.ancestry.encode(buf);
         put_volatile(buf, &self.volatile);
         if !self.former.is_empty() {
-            put_former(buf, &self.former);
+            put_members(buf, &self.former);
         }
     }
 
@@ -94,13 +94,6 @@ impl Profile {
                 Vec::new()
             },
         })
-    }
-}
-
-pub(crate) fn put_former(buf: &mut BytesMut, former: &[Member]) {
-    put_varint(buf, former.len() as u64);
-    for member in former {
-        put_member(buf, member);
     }
 }
 
