@@ -81,16 +81,9 @@ fn holds(number: Number, value: i128) -> bool {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 struct Misfit(String);
-
-impl fmt::Display for Misfit {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl core::error::Error for Misfit {}
 
 impl ser::Error for Misfit {
     fn custom<T: fmt::Display>(text: T) -> Self {

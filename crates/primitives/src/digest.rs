@@ -126,17 +126,7 @@ impl Digest {
 
     /// Parses exactly 64 hexadecimal characters. Returns `None` for anything else.
     pub fn from_hex(text: &str) -> Option<Self> {
-        let text = text.as_bytes();
-        if text.len() != 2 * Self::LEN {
-            return None;
-        }
-        let mut bytes = [0; Self::LEN];
-        for (byte, pair) in bytes.iter_mut().zip(text.as_chunks::<2>().0) {
-            let high = char::from(pair[0]).to_digit(16)?;
-            let low = char::from(pair[1]).to_digit(16)?;
-            *byte = (high << 4 | low) as u8;
-        }
-        Some(Self::from_bytes(bytes))
+        blake3::Hash::from_hex(text).ok().map(Self)
     }
 }
 

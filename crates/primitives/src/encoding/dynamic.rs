@@ -207,21 +207,14 @@ fn tree<'v>(shape: &Shape, id: Option<Id>, value: &'v Value) -> Tree<'v> {
             return Tree::Record(Kind::Map, entries.collect());
         }
         Value::Struct(all) => {
-            let of = |name: &str| match node {
-                Node::Struct(record) => record.field(name).map(|field| field.of),
-                _ => None,
-            };
+            let of = |name: &str| node.field(name).map(|field| field.of);
             let fields = all.iter();
             let fields =
                 fields.map(|(name, one)| (Tree::Leaf(Leaf::Text(name)), part(of(name), one)));
             return Tree::Record(Kind::Struct, fields.collect());
         }
         Value::Variant(name, content) => {
-            let of = match node {
-                Node::Enum(all) => all.iter().find(|one| *one.name == **name),
-                _ => None,
-            };
-            let of = of.and_then(|variant| variant.of);
+            let of = node.content(name);
             return Tree::Variant(name, content.as_ref().map(|one| Box::new(part(of, one))));
         }
     })

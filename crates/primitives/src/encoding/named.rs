@@ -216,6 +216,15 @@ impl<'b> Named<'b> {
     }
 }
 
+/// Implements the methods for narrow integers, which are written like 64-bit ones.
+macro_rules! widened {
+    ($wide:ident: $($method:ident($type:ty)),*) => {$(
+        fn $method(self, value: $type) -> Result<()> {
+            self.$wide(value.into())
+        }
+    )*};
+}
+
 impl Serializer for &mut Named<'_> {
     type Ok = ();
     type Error = EncodeError;
@@ -234,21 +243,12 @@ impl Serializer for &mut Named<'_> {
         is_readable
     }
 
+    widened!(serialize_i64: serialize_i8(i8), serialize_i16(i16), serialize_i32(i32));
+    widened!(serialize_u64: serialize_u8(u8), serialize_u16(u16), serialize_u32(u32));
+
     fn serialize_bool(self, value: bool) -> Result<()> {
         self.tag(if value { Tag::True } else { Tag::False });
         Ok(())
-    }
-
-    fn serialize_i8(self, value: i8) -> Result<()> {
-        self.serialize_i64(value.into())
-    }
-
-    fn serialize_i16(self, value: i16) -> Result<()> {
-        self.serialize_i64(value.into())
-    }
-
-    fn serialize_i32(self, value: i32) -> Result<()> {
-        self.serialize_i64(value.into())
     }
 
     fn serialize_i64(self, value: i64) -> Result<()> {
@@ -261,18 +261,6 @@ impl Serializer for &mut Named<'_> {
         self.tag(Tag::Signed);
         varint::put_wide(self.out, zigzag_wide(value));
         Ok(())
-    }
-
-    fn serialize_u8(self, value: u8) -> Result<()> {
-        self.serialize_u64(value.into())
-    }
-
-    fn serialize_u16(self, value: u16) -> Result<()> {
-        self.serialize_u64(value.into())
-    }
-
-    fn serialize_u32(self, value: u32) -> Result<()> {
-        self.serialize_u64(value.into())
     }
 
     fn serialize_u64(self, value: u64) -> Result<()> {

@@ -47,8 +47,7 @@ impl<'s> Place<'s> {
 
     fn part_of(&self, node: &Node, name: &str) -> Option<Id> {
         match node {
-            Node::Option(of) | Node::Seq(of) | Node::Array(_, of) => Some(*of),
-            Node::Tuple(of) => of.get(self.written).copied(),
+            Node::Option(of) => Some(*of),
             Node::Map(key, value) => Some([*key, *value][self.written % 2]),
             Node::Struct(record) => {
                 let likely = record
@@ -57,8 +56,8 @@ impl<'s> Place<'s> {
                     .filter(|field| *field.name == *name);
                 Some(likely.or_else(|| record.field(name))?.of)
             }
-            Node::Enum(variants) => variants.iter().find(|variant| *variant.name == *name)?.of,
-            _ => None,
+            Node::Enum(_) => node.content(name),
+            _ => node.element(self.written),
         }
     }
 }

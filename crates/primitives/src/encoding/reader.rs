@@ -110,15 +110,11 @@ impl<'de> Input<'de> {
     }
 
     fn byte(&mut self) -> Result<u8> {
-        let (first, rest) = self.rest.split_first().ok_or_else(ends_early)?;
-        self.rest = rest;
-        Ok(*first)
+        self.rest.split_off_first().copied().ok_or_else(ends_early)
     }
 
     fn take(&mut self, len: usize) -> Result<&'de [u8]> {
-        let (taken, rest) = self.rest.split_at_checked(len).ok_or_else(ends_early)?;
-        self.rest = rest;
-        Ok(taken)
+        self.rest.split_off(..len).ok_or_else(ends_early)
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
@@ -350,7 +346,7 @@ impl<'i, 'de> Value<'i, 'de> {
 
     pub(super) fn within(input: &'i mut Input<'de>, form: Form<'de>, depth: u16) -> Result<Self> {
         if depth >= MAX_DEPTH {
-            let why = format_args!("values are nested more than {MAX_DEPTH} deep").to_string();
+            let why = format!("values are nested more than {MAX_DEPTH} deep");
             return Err(Unreadable::new(why));
         }
         let steps = input.steps.checked_sub(1);
@@ -396,7 +392,6 @@ fn named<'de>(input: &mut Input<'de>) -> Result<Head<'de>> {
 
 fn shaped<'de>(input: &mut Input<'de>, shape: &'de Shape, id: Id) -> Result<Head<'de>> {
     let form = |id| Form::Shaped(shape, id);
-    let is_octet = |id| matches!(shape.node(id), Node::Number(Number::U8));
     Ok(match shape.node(id) {
         Node::Any => {
             let why = "the type needs field names, but the value was encoded without them";
@@ -431,9 +426,9 @@ fn shaped<'de>(input: &mut Input<'de>, shape: &'de Shape, id: Id) -> Result<Head
                 return Err(Unreadable::new("invalid option tag"));
             }
         },
-        Node::Seq(of) if is_octet(*of) => Head::Octets(input.bytes()?),
+        Node::Seq(of) if shape.is_octet(*of) => Head::Octets(input.bytes()?),
         Node::Seq(of) => Head::Seq(Elements::Counted(input.varint()?, form(*of))),
-        Node::Array(len, of) if is_octet(*of) => Head::Octets(input.take(*len as usize)?),
+        Node::Array(len, of) if shape.is_octet(*of) => Head::Octets(input.take(*len as usize)?),
         Node::Array(len, of) => Head::Seq(Elements::Counted((*len).into(), form(*of))),
         Node::Tuple(of) => Head::Seq(Elements::Each(shape, of.iter())),
         Node::Map(key, value) => {

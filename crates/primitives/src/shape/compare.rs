@@ -262,14 +262,12 @@ impl<'s> Comparison<'s> {
             (Node::Struct(r), Node::Struct(w)) => self.compare_fields(r, w),
             (Node::Enum(r), Node::Enum(w)) => self.compare_variants(r, w),
             (r, w) if core::mem::discriminant(r) == core::mem::discriminant(w) && is_plain(r) => {}
-            (r, w) => match (elements(r), elements(w)) {
-                (Some(r), Some(w)) if r.len() == w.len() => {
-                    for (at, (r, w)) in r.iter().zip(w.iter()).enumerate() {
-                        self.within(&at.to_string(), r, w);
-                    }
+            (r, w) if r.arity().is_some() && r.arity() == w.arity() => {
+                for (at, (r, w)) in elements(r).zip(elements(w)).enumerate() {
+                    self.within(&at.to_string(), r, w);
                 }
-                _ => self.differ_whole(reader, writer),
-            },
+            }
+            _ => self.differ_whole(reader, writer),
         }
     }
 
@@ -295,11 +293,7 @@ impl<'s> Comparison<'s> {
             }
         }
         for sent in &writer.fields {
-            if !reader
-                .fields
-                .iter()
-                .any(|field| field.is_called(&sent.name))
-            {
+            if reader.field(&sent.name).is_none() {
                 self.findings.may_skip = true;
                 if reader.is_strict {
                     self.differ_at(&sent.name, "is refused by the consumer");
@@ -386,39 +380,13 @@ const fn is_plain(node: &Node) -> bool {
     )
 }
 
-/// The elements of an array, tuple or struct, compared by position.
-enum Elements<'s> {
-    Same(usize, Id),
-    Each(&'s [Id]),
-    Fields(&'s [Field]),
-}
-
-impl Elements<'_> {
-    const fn len(&self) -> usize {
-        match self {
-            Self::Same(len, _) => *len,
-            Self::Each(ids) => ids.len(),
-            Self::Fields(fields) => fields.len(),
-        }
-    }
-
-    /// Iterates over the element types. For an array, repeats the element type `MAX_NODES` times
-    /// instead of once per element, so that a huge declared length cannot slow the comparison.
-    fn iter(&self) -> Box<dyn Iterator<Item = Id> + '_> {
-        match self {
-            Self::Same(_, id) => Box::new(core::iter::repeat_n(*id, super::MAX_NODES)),
-            Self::Each(ids) => Box::new(ids.iter().copied()),
-            Self::Fields(fields) => Box::new(fields.iter().map(|field| field.of)),
-        }
-    }
-}
-
-fn elements(node: &Node) -> Option<Elements<'_>> {
-    Some(match node {
-        Node::Array(len, of) => Elements::Same(*len as usize, *of),
-        Node::Tuple(ids) => Elements::Each(ids),
-        Node::Struct(record) => Elements::Fields(&record.fields),
-        _ => return None,
+/// Iterates over the element types of an array, tuple or struct, which are compared by position.
+/// For an array, repeats the element type `MAX_NODES` times instead of once per element, so that a
+/// huge declared length cannot slow the comparison.
+fn elements(node: &Node) -> impl Iterator<Item = Id> {
+    node.elements().take(match node {
+        Node::Array(..) => super::MAX_NODES,
+        _ => usize::MAX,
     })
 }
 

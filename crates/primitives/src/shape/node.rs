@@ -195,6 +195,31 @@ impl Node {
             _ => self.parts(),
         }
     }
+
+    /// Returns the type of the element at position `at` of a sequence, array or tuple.
+    pub(crate) fn element(&self, at: usize) -> Option<Id> {
+        match self {
+            Self::Seq(of) | Self::Array(_, of) => Some(*of),
+            Self::Tuple(of) => of.get(at).copied(),
+            _ => None,
+        }
+    }
+
+    /// Returns the field of a struct that has this name or alias.
+    pub(crate) fn field(&self, name: &str) -> Option<&Field> {
+        match self {
+            Self::Struct(record) => record.field(name),
+            _ => None,
+        }
+    }
+
+    /// Returns the type of the content of an enum's variant.
+    pub(crate) fn content(&self, variant: &str) -> Option<Id> {
+        match self {
+            Self::Enum(all) => all.iter().find(|one| *one.name == *variant)?.of,
+            _ => None,
+        }
+    }
 }
 
 impl Number {

@@ -136,13 +136,13 @@ fn resolve_aliases<'a>(tree: &mut Tree<'a>, ours: &'a Shape, id: Id) {
     match (tree, ours.node(id)) {
         (Tree::Some(value), Node::Option(id)) => resolve_aliases(value, ours, *id),
         (Tree::Variant(name, Some(value)), node) => {
-            if let Some(id) = payload(Some(node), name) {
+            if let Some(id) = node.content(name) {
                 resolve_aliases(value, ours, id);
             }
         }
         (Tree::Seq(elements), node) => {
             for (at, value) in elements.iter_mut().enumerate() {
-                if let Some(id) = element(Some(node), at) {
+                if let Some(id) = node.element(at) {
                     resolve_aliases(value, ours, id);
                 }
             }
@@ -154,7 +154,7 @@ fn resolve_aliases<'a>(tree: &mut Tree<'a>, ours: &'a Shape, id: Id) {
         }
         (Tree::Record(_, entries), node) => {
             for (key, value) in entries {
-                if let Some(field) = field(Some(node), key.text()) {
+                if let Some(field) = key.text().and_then(|name| node.field(name)) {
                     *key = Tree::Leaf(Leaf::Text(&field.name));
                     resolve_aliases(value, ours, field.of);
                 }
@@ -258,7 +258,8 @@ impl<'a> Merge<'_, 'a> {
                 Tree::Variant(was, Some(base)),
                 Tree::Variant(name, Some(new)),
             ) if was == name => {
-                let merged = self.value(stored, base, new, payload(node, name))?;
+                let id = node.and_then(|node| node.content(name));
+                let merged = self.value(stored, base, new, id)?;
                 Tree::Variant(name, Some(Box::new(merged)))
             }
             (Tree::Record(_, kept), Tree::Record(_, before), Tree::Record(kind, after))
@@ -316,7 +317,9 @@ impl<'a> Merge<'_, 'a> {
         let mut merged = Vec::with_capacity(new.len() + unknown.len());
         for (key, new) in new {
             let id = match node {
-                Some(Node::Struct(_)) => field(node, key.text()).map(|field| field.of),
+                Some(Node::Struct(record)) => {
+                    key.text().and_then(|name| Some(record.field(name)?.of))
+                }
                 Some(Node::Map(_, id)) => Some(*id),
                 _ => None,
             };
@@ -359,7 +362,7 @@ impl<'a> Merge<'_, 'a> {
         node: Option<&Node>,
         has_unknown: bool,
     ) -> Result<Vec<Tree<'a>>> {
-        let id = |at| element(node, at);
+        let id = |at| node?.element(at);
         if is_tuple(node) && base.len() == new.len() {
             let each = |at: usize| self.value(&stored[at], &base[at], &new[at], id(at));
             return (0..new.len()).map(each).collect();
@@ -404,28 +407,6 @@ impl<'a> Merge<'_, 'a> {
 /// Returns whether the elements of a sequence have fixed positions.
 const fn is_tuple(node: Option<&Node>) -> bool {
     matches!(node, Some(Node::Tuple(_) | Node::Array(..)))
-}
-
-fn element(node: Option<&Node>, at: usize) -> Option<Id> {
-    match node? {
-        Node::Seq(id) | Node::Array(_, id) => Some(*id),
-        Node::Tuple(ids) => ids.get(at).copied(),
-        _ => None,
-    }
-}
-
-fn payload(node: Option<&Node>, variant: &str) -> Option<Id> {
-    match node? {
-        Node::Enum(all) => all.iter().find(|one| *one.name == *variant)?.of,
-        _ => None,
-    }
-}
-
-fn field<'s>(node: Option<&'s Node>, name: Option<&str>) -> Option<&'s Field> {
-    let (Some(Node::Struct(record)), Some(name)) = (node, name) else {
-        return None;
-    };
-    record.fields.iter().find(|field| field.is_called(name))
 }
 
 /// Returns whether two records may be different variants of an untagged or internally tagged enum.

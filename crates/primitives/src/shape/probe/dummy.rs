@@ -8,8 +8,8 @@ use {
         cell::{Cell, RefCell},
     },
     serde::de::{
-        DeserializeSeed, Deserializer, EnumAccess, IntoDeserializer, MapAccess, SeqAccess,
-        VariantAccess, Visitor, value::U32Deserializer,
+        DeserializeSeed, Deserializer, EnumAccess, MapAccess, SeqAccess, VariantAccess, Visitor,
+        value::U32Deserializer,
     },
     std::collections::HashMap,
 };
@@ -312,8 +312,7 @@ impl<'de> EnumAccess<'de> for Variant<'_> {
     type Variant = Self;
 
     fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Result<(V::Value, Self), Stop> {
-        let index: U32Deserializer<Stop> = self.1.into_deserializer();
-        Ok((seed.deserialize(index)?, self))
+        Ok((seed.deserialize(U32Deserializer::new(self.1))?, self))
     }
 }
 

@@ -8,7 +8,7 @@ use {
         mem::discriminant,
     },
     serde::de::{
-        DeserializeSeed, Deserializer, EnumAccess, IntoDeserializer, VariantAccess, Visitor,
+        DeserializeSeed, Deserializer, EnumAccess, VariantAccess, Visitor,
         value::{BorrowedStrDeserializer, U32Deserializer},
     },
     std::hash::DefaultHasher,
@@ -146,10 +146,9 @@ impl<'de> EnumAccess<'de> for Pick<'_> {
     type Variant = Self;
 
     fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Result<(V::Value, Self), Stop> {
-        let index: U32Deserializer<Stop> = self.index.into_deserializer();
         let variant = match self.name {
             Some(name) => seed.deserialize(BorrowedStrDeserializer::new(name)),
-            None => seed.deserialize(index),
+            None => seed.deserialize(U32Deserializer::<Stop>::new(self.index)),
         }?;
         discriminant(&variant).hash(&mut self.seen.key);
         self.seen.is_known = true;
