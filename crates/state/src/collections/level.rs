@@ -38,19 +38,11 @@ impl From<LacksLevel> for std::io::Error {
     }
 }
 
-pub(super) fn require(needed: u8, supported: Level) -> Result<(), LacksLevel> {
-    let (needed, supported) = (needed.into(), supported.number());
-    if needed > supported {
-        return Err(LacksLevel { needed, supported });
-    }
-    Ok(())
-}
-
 /// Fails if `command` raises the level above `supported`. The caller must then apply neither that
 /// command nor a later one.
 pub fn check_level(command: &[u8], supported: Level) -> Result<(), LacksLevel> {
     match *command {
-        [RAISE, needed, ..] => require(needed, supported),
+        [RAISE, needed, ..] => Level::from(needed).check(supported),
         _ => Ok(()),
     }
 }

@@ -5,13 +5,13 @@ use {
     super::{
         Clock, Cx, Declared, Fence, Fences, Fingerprint, Item, Notes, Refused, Remark, Schemas,
         State, Timers, Token,
-        level::{self, BASE_LEVEL},
+        level::BASE_LEVEL,
         merge::Reports,
         sessions::{self, Sessions, Tag},
         succession::{Succession, Transition},
         timers::Epoch,
     },
-    crate::{cluster::Level, ids::Ids},
+    crate::{cluster::Level, ids::Ids, parts::malformed},
     mosaik_primitives::{
         Digest,
         codec::{EncodeError, try_serialize},
@@ -81,7 +81,7 @@ pub enum Command<'a, O> {
     RaiseTokens(u64),
     /// Makes future fencing tokens depend on this number, which differs between the sides of a fork.
     Salt(u64),
-    Transition(#[serde(borrow)] Transition<'a, O>),
+    Transition(Transition<'a, O>),
     /// Precedes the first command of this feature level, see [`check_level`].
     Raise(u8),
 }
@@ -108,16 +108,12 @@ struct Head<'a> {
     timers: u64,
 }
 
-fn damaged(what: impl Into<Box<dyn core::error::Error + Send + Sync>>) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what)
-}
-
 fn read_part(from: &mut dyn Read, buffer: &mut Vec<u8>) -> io::Result<()> {
     let mut len = [0; 4];
     from.read_exact(&mut len)?;
     let len = u32::from_le_bytes(len);
     if len > MAX_PART {
-        return Err(damaged("snapshot part exceeds the size limit"));
+        return Err(malformed("snapshot part exceeds the size limit"));
     }
     buffer.clear();
     let read = from.take(u64::from(len)).read_to_end(buffer)?;
@@ -267,7 +263,7 @@ impl<S: State> Content<S> {
     fn saved_succession(&self) -> io::Result<Option<Vec<u8>>> {
         let saved =
             (self.succession.transitions > 0).then(|| postcard::to_stdvec(&self.succession));
-        saved.transpose().map_err(damaged)
+        saved.transpose().map_err(malformed)
     }
 
     fn saved_sessions(&self) -> io::Result<Option<Vec<u8>>> {
@@ -275,7 +271,7 @@ impl<S: State> Content<S> {
             .as_deref()
             .map(postcard::to_stdvec)
             .transpose()
-            .map_err(damaged)
+            .map_err(malformed)
     }
 
     fn head(&self) -> io::Result<Vec<u8>> {
@@ -289,7 +285,7 @@ impl<S: State> Content<S> {
             clock: timers.map_or_default(Timers::clock),
             timers: timers.map_or(0, Timers::len) as u64,
         };
-        try_serialize(&head).map(Into::into).map_err(damaged)
+        try_serialize(&head).map(Into::into).map_err(malformed)
     }
 
     pub fn save(&self, out: &mut dyn Write) -> io::Result<()> {
@@ -328,7 +324,7 @@ impl<S: State> Content<S> {
         };
         let (mut head, remarks) = (self.head()?, self.state.remarks());
         if appendix.epoch.is_some() || appendix.displaced > 0 || !remarks.is_empty() {
-            head = postcard::to_extend(&appendix, head).map_err(damaged)?;
+            head = postcard::to_extend(&appendix, head).map_err(malformed)?;
             head.extend(remarks);
         }
         part(out, &head)?;
@@ -338,7 +334,7 @@ impl<S: State> Content<S> {
         let mut timers = self.state.timers().into_iter().flat_map(Timers::saved);
         timers.try_for_each(|timer| part(out, &timer))?;
         for report in &self.reports.latest {
-            part(out, &postcard::to_stdvec(&**report).map_err(damaged)?)?;
+            part(out, &postcard::to_stdvec(&**report).map_err(malformed)?)?;
         }
         let end = is_upgraded.then(Vec::new);
         let mut records = self.state.records().chain(end);
@@ -357,14 +353,14 @@ impl<S: State> Content<S> {
         from.read_exact(&mut format)?;
         if format == [LEVEL_FORMAT] {
             from.read_exact(&mut level)?;
-            level::require(level[0], supported)?;
+            Level::from(level[0]).check(supported)?;
             from.read_exact(&mut format)?;
         }
         let (mut buffer, mut succession) = (Vec::new(), Succession::default());
         let mut sessions = None;
         if format == [SESSIONS_FORMAT] {
             read_part(from, &mut buffer)?;
-            let mut table: Sessions = postcard::from_bytes(&buffer).map_err(damaged)?;
+            let mut table: Sessions = postcard::from_bytes(&buffer).map_err(malformed)?;
             from.read_exact(&mut format)?;
             if format == [IDS_FORMAT] {
                 table.timed = Some(Ids::read(from)?);
@@ -374,7 +370,7 @@ impl<S: State> Content<S> {
         }
         if format == [SUCCESSION_FORMAT] {
             read_part(from, &mut buffer)?;
-            succession = postcard::from_bytes(&buffer).map_err(damaged)?;
+            succession = postcard::from_bytes(&buffer).map_err(malformed)?;
             from.read_exact(&mut format)?;
         }
         if let ([SALTED_FORMAT], Some(timers)) = (format, empty.timers_mut()) {
@@ -384,10 +380,10 @@ impl<S: State> Content<S> {
             from.read_exact(&mut format)?;
         }
         if !matches!(format, [FORMAT | UPGRADED_FORMAT]) {
-            return Err(damaged("the state was saved by a later version"));
+            return Err(malformed("the state was saved by a later version"));
         }
         read_part(from, &mut buffer)?;
-        let (head, appendix) = postcard::take_from_bytes::<Head<'_>>(&buffer).map_err(damaged)?;
+        let (head, appendix) = postcard::take_from_bytes::<Head<'_>>(&buffer).map_err(malformed)?;
         let appendix = appendix.to_vec();
         let (items, timers) = (head.items, head.timers);
         let mut content = Self::new(empty);
@@ -407,13 +403,13 @@ impl<S: State> Content<S> {
             read_part(from, &mut buffer)?;
             let item = Item::from_bytes(&buffer);
             if !item.is_some_and(|item| content.state.add(item)) {
-                return Err(damaged("invalid item in snapshot"));
+                return Err(malformed("invalid item in snapshot"));
             }
         }
         for _ in 0..timers {
             read_part(from, &mut buffer)?;
             if !content.restore_timer(&buffer) {
-                return Err(damaged("invalid timer in snapshot"));
+                return Err(malformed("invalid timer in snapshot"));
             }
         }
         if !appendix.is_empty() {
@@ -438,13 +434,13 @@ impl<S: State> Content<S> {
         let is_valid = self.state.restore_records(&records);
         is_valid
             .then_some(())
-            .ok_or_else(|| damaged("invalid record in snapshot"))
+            .ok_or_else(|| malformed("invalid record in snapshot"))
     }
 
     fn restore_appendix(&mut self, appendix: &[u8], from: &mut dyn Read) -> io::Result<()> {
         let mut buffer = Vec::new();
         let (appendix, remarks): (Appendix, _) =
-            postcard::take_from_bytes(appendix).map_err(damaged)?;
+            postcard::take_from_bytes(appendix).map_err(malformed)?;
         self.state.restore_remarks(remarks);
         if let Some(timers) = self.state.timers_mut() {
             timers.epoch = appendix.epoch;
@@ -452,7 +448,7 @@ impl<S: State> Content<S> {
         for _ in 0..appendix.reports {
             read_part(from, &mut buffer)?;
             self.reports
-                .add(postcard::from_bytes(&buffer).map_err(damaged)?);
+                .add(postcard::from_bytes(&buffer).map_err(malformed)?);
         }
         self.reports.total = appendix.displaced;
         Ok(())
