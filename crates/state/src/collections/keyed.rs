@@ -16,6 +16,7 @@ use {
 pub struct Entry<'a> {
     #[serde(borrow)]
     pub key: Raw<'a>,
+    #[serde(borrow)]
     pub value: Raw<'a>,
     /// Time to live in milliseconds, if any.
     pub ttl: Option<u64>,
@@ -26,24 +27,30 @@ pub struct Entry<'a> {
 pub enum KeyedOperation<'a> {
     Clear,
     Insert(#[serde(borrow)] Entry<'a>),
-    Extend(Vec<Entry<'a>>),
-    Remove(Raw<'a>),
-    RemoveMany(Vec<Raw<'a>>),
+    Extend(#[serde(borrow)] Vec<Entry<'a>>),
+    Remove(#[serde(borrow)] Raw<'a>),
+    RemoveMany(#[serde(borrow)] Vec<Raw<'a>>),
     /// Compare-exchange that keeps the entry's TTL. `None` stands for an absent entry.
     Exchange {
+        #[serde(borrow)]
         key: Raw<'a>,
+        #[serde(borrow)]
         expected: Option<Raw<'a>>,
+        #[serde(borrow)]
         new: Option<Raw<'a>>,
     },
     /// Applies all changes if every key has its expected value.
     Transact {
+        #[serde(borrow)]
         expected: Vec<Pair<'a>>,
+        #[serde(borrow)]
         changes: Vec<Edit<'a>>,
     },
     /// Resets an existing entry's TTL, in milliseconds. `None` clears it.
-    SetTtl(Raw<'a>, Option<u64>),
+    SetTtl(#[serde(borrow)] Raw<'a>, Option<u64>),
     /// Adds to a number unless it would overflow, keeping its TTL. An absent value counts as 0.
     Add {
+        #[serde(borrow)]
         key: Raw<'a>,
         delta: i64,
         of: Integer,
@@ -53,7 +60,7 @@ pub enum KeyedOperation<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Edit<'a> {
     Insert(#[serde(borrow)] Entry<'a>),
-    Remove(Raw<'a>),
+    Remove(#[serde(borrow)] Raw<'a>),
 }
 
 pub(super) type Pair<'a> = (Raw<'a>, Option<Raw<'a>>);

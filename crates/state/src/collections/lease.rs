@@ -23,17 +23,19 @@ pub enum LeaseOperation<'a> {
     Acquire {
         #[serde(borrow)]
         attempt: Raw<'a>,
+        #[serde(borrow)]
         holder: Raw<'a>,
         /// The lease duration in milliseconds.
         lease: u64,
     },
     /// Renews the lease for the given milliseconds, if the lock is held under the given attempt id.
-    Renew(Raw<'a>, u64),
+    Renew(#[serde(borrow)] Raw<'a>, u64),
     /// Releases the lock, if it is held under the given attempt id. Also ends the attempt's wait.
-    Release(Raw<'a>),
+    Release(#[serde(borrow)] Raw<'a>),
     /// Lists `attempt` among the [`Waiters`]. This always counts as having no effect, because
     /// the waiters are not part of the replicated state.
     Wait {
+        #[serde(borrow)]
         attempt: Raw<'a>,
         /// The log index of the attempt's first `Wait`, by which waiters are ordered. `None` in
         /// that first one.

@@ -14,9 +14,9 @@ use {
 pub enum ListOperation<'a> {
     Clear,
     PushBack(#[serde(borrow)] Raw<'a>),
-    PushFront(Raw<'a>),
-    Extend(Vec<Raw<'a>>),
-    Insert(u64, Raw<'a>),
+    PushFront(#[serde(borrow)] Raw<'a>),
+    Extend(#[serde(borrow)] Vec<Raw<'a>>),
+    Insert(u64, #[serde(borrow)] Raw<'a>),
     Swap(u64, u64),
     PopBack,
     PopFront,

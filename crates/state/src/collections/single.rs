@@ -16,7 +16,9 @@ pub enum SingleOperation<'a> {
     Write(#[serde(borrow)] Raw<'a>),
     /// Replaces the value if it equals `expected`. `None` stands for an empty cell.
     Exchange {
+        #[serde(borrow)]
         expected: Option<Raw<'a>>,
+        #[serde(borrow)]
         new: Option<Raw<'a>>,
     },
 }

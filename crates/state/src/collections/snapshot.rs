@@ -81,7 +81,7 @@ pub enum Command<'a, O> {
     RaiseTokens(u64),
     /// Makes future fencing tokens depend on this number, which differs between the sides of a fork.
     Salt(u64),
-    Transition(Transition<'a, O>),
+    Transition(#[serde(borrow)] Transition<'a, O>),
     /// Precedes the first command of this feature level, see [`check_level`].
     Raise(u8),
 }

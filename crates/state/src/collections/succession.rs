@@ -111,7 +111,7 @@ pub enum Transition<'a, O> {
     /// Removes the content that a successor has replaced. The seal stays.
     Discard,
     /// Makes this the only type of an empty collection.
-    Retype(Declared<'a>),
+    Retype(#[serde(borrow)] Declared<'a>),
     Full(bool),
     /// Adds ids of the predecessor's writes, so that a repeat of one does not run here.
     Ids(Attempt, Vec<Key>),

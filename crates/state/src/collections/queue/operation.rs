@@ -11,7 +11,9 @@ use {
 pub struct Pushed<'a> {
     #[serde(borrow)]
     pub priority: Raw<'a>,
+    #[serde(borrow)]
     pub key: Raw<'a>,
+    #[serde(borrow)]
     pub value: Raw<'a>,
 }
 
@@ -20,27 +22,37 @@ pub struct Pushed<'a> {
 pub enum QueueOperation<'a> {
     Clear,
     Insert(#[serde(borrow)] Pushed<'a>),
-    Extend(Vec<Pushed<'a>>),
+    Extend(#[serde(borrow)] Vec<Pushed<'a>>),
     /// Changes an entry's priority. Has no effect if the key is absent.
     SetPriority {
+        #[serde(borrow)]
         key: Raw<'a>,
+        #[serde(borrow)]
         priority: Raw<'a>,
     },
     /// Changes an entry's value. Has no effect if the key is absent.
     SetValue {
+        #[serde(borrow)]
         key: Raw<'a>,
+        #[serde(borrow)]
         value: Raw<'a>,
     },
     /// Replaces the value, or removes the entry, if the value is the expected one.
     Exchange {
+        #[serde(borrow)]
         key: Raw<'a>,
+        #[serde(borrow)]
         expected: Raw<'a>,
+        #[serde(borrow)]
         new: Option<Raw<'a>>,
     },
-    Remove(Raw<'a>),
-    RemoveMany(Vec<Raw<'a>>),
+    Remove(#[serde(borrow)] Raw<'a>),
+    RemoveMany(#[serde(borrow)] Vec<Raw<'a>>),
     /// Removes all entries whose priority is in this range.
-    RemoveRange(Bound<Raw<'a>>, Bound<Raw<'a>>),
+    RemoveRange(
+        #[serde(borrow)] Bound<Raw<'a>>,
+        #[serde(borrow)] Bound<Raw<'a>>,
+    ),
     /// Claims the first unclaimed entry for the given milliseconds. Only stored logs have this
     /// operation, and an upgraded queue refuses it.
     Claim(u64),
@@ -59,6 +71,7 @@ pub enum QueueOperation<'a> {
     /// Claims the first of `candidates` that is free, and counts an attempt. The worker chooses
     /// the candidates because only it knows which entries it can decode.
     Take {
+        #[serde(borrow)]
         candidates: Vec<Raw<'a>>,
         lease: u64,
         policy: Policy,
@@ -69,12 +82,13 @@ pub enum QueueOperation<'a> {
         next: Next,
     },
     /// Makes a dead letter a new job.
-    Requeue(Raw<'a>),
-    InsertIfAbsent(Pushed<'a>),
+    Requeue(#[serde(borrow)] Raw<'a>),
+    InsertIfAbsent(#[serde(borrow)] Pushed<'a>),
     /// Inserts an entry. If the queue is full, first evicts an entry from the given end.
-    InsertEvicting(Pushed<'a>, End),
+    InsertEvicting(#[serde(borrow)] Pushed<'a>, End),
     /// Takes over a job's failures from the losing side of a merge.
     Adopt {
+        #[serde(borrow)]
         key: Raw<'a>,
         /// The hash of the job's value. A job with another value is left alone.
         value: Digest,
@@ -83,8 +97,8 @@ pub enum QueueOperation<'a> {
         token: u64,
     },
     /// Like `InsertIfAbsent`, for a job that cannot be claimed until it is due.
-    Schedule(Pushed<'a>, Due),
-    Repair(Raw<'a>, Repair),
+    Schedule(#[serde(borrow)] Pushed<'a>, Due),
+    Repair(#[serde(borrow)] Raw<'a>, Repair),
 }
 
 /// A change that applies to a job only in one state.
