@@ -348,7 +348,7 @@ impl Core {
             Role::Follower => self.follower_deadline(),
             Role::Candidate(candidate) => Some(candidate.retry_at),
             Role::Leader(leader) => leader.deadline(),
-            Role::Retired(retired) => Some(retired.deadline()),
+            Role::Retired(retired) => Some(retired.retry_at),
             Role::Stopped => return None,
         };
         let can_ask = self.leader_to_read_from().is_some();

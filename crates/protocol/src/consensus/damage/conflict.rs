@@ -36,7 +36,7 @@ impl Core {
     }
 
     pub(crate) fn on_conflict(&mut self, leader: Member, index: LogIndex, out: &mut Outputs) {
-        self.become_follower(self.storing.hard().term, None, out);
+        self.step_down(out);
         self.reads.change_lineage();
         self.installing = None;
         self.damage.conflict = Some(leader);

@@ -8,7 +8,7 @@ use {
     crate::consensus::{
         core::{Core, Role},
         entry::EntryBody,
-        ids::{LogIndex, Member, Position, Term},
+        ids::{LogIndex, Member, PeerKey, Position, Term},
         input::{Event, Output, Outputs},
         membership::Preference,
         message::{Body, Message, Strength},
@@ -60,6 +60,11 @@ impl Following {
             campaigns: self.campaigns,
             ..Self::default()
         };
+    }
+
+    /// Returns whether the leader runs on the node `peer`, in any incarnation.
+    pub(crate) fn is_led_by(&self, peer: PeerKey) -> bool {
+        self.leader.is_some_and(|leader| leader.peer == peer)
     }
 
     pub(crate) fn hear_strength(&mut self, strength: Strength) {
@@ -240,11 +245,7 @@ impl Core {
             hard.term = term;
             hard.vote = None;
         }
-        let led = match std::mem::replace(&mut self.role, Role::Follower) {
-            Role::Leader(leader) => Some(leader),
-            _ => None,
-        };
-        if let Some(mut leader) = led {
+        if let Role::Leader(mut leader) = std::mem::replace(&mut self.role, Role::Follower) {
             self.reads.take_back(leader.rounds.drain());
             self.fetches
                 .give_up(|purpose| matches!(purpose, Purpose::Peer(_)));
@@ -263,6 +264,11 @@ impl Core {
             out.push(Output::Event(Event::Leader { leader, term }));
         }
         self.reset_election_timer();
+    }
+
+    /// Becomes a follower without a leader, in the current term.
+    pub(crate) fn step_down(&mut self, out: &mut Outputs) {
+        self.become_follower(self.storing.hard().term, None, out);
     }
 
     /// Returns whether this member may start an election.
@@ -340,19 +346,12 @@ impl Core {
         if !candidate.is_pre() && !self.storing.hard_stored() {
             // Vote requests are sent only once the term is on disk, and that write is still
             // pending. Keep waiting, because starting a new term would need yet another write.
-            let retry_at = self.now + self.retry_interval();
-            if let Role::Candidate(candidate) = &mut self.role {
-                candidate.retry_at = retry_at;
-            }
-            return;
+            return self.postpone_retry();
         }
         if let Standing::Founding(entry) = &candidate.standing {
             let entry = entry.clone();
             self.ask_voters(&Body::Genesis(entry), out);
-            let retry_at = self.now + self.retry_interval();
-            if let Role::Candidate(candidate) = &mut self.role {
-                candidate.retry_at = retry_at;
-            }
+            self.postpone_retry();
         } else {
             if self.now >= self.following.election_at {
                 self.lose_leader(out);
@@ -364,13 +363,20 @@ impl Core {
         self.abandon_if_blocked(out);
     }
 
+    fn postpone_retry(&mut self) {
+        let retry_at = self.now + self.retry_interval();
+        if let Role::Candidate(candidate) = &mut self.role {
+            candidate.retry_at = retry_at;
+        }
+    }
+
     /// Counts the votes. The candidate's own vote counts only once it is persisted.
     pub(crate) fn tally(&mut self, out: &mut Outputs) {
         let Role::Candidate(candidate) = &self.role else {
             return;
         };
         let me = self.me();
-        let real = !matches!(candidate.standing, Standing::Pre);
+        let real = !candidate.is_pre();
         let stored = self.storing.hard_stored() && (!real || self.own_genesis_stored());
         let own = !real || stored;
         let voters = electorate(self.log.membership(), &self.links);
@@ -473,7 +479,7 @@ impl Core {
         }
         let wanted = self.storing.hard().term.next();
         if let Role::Candidate(candidate) = &mut self.role
-            && matches!(candidate.standing, Standing::Pre)
+            && candidate.is_pre()
             && granted
             && term == wanted
         {
@@ -514,7 +520,7 @@ impl Core {
         let up_to_date = last >= self.log.last() || mutant!("vote-ignores-log");
         let idle = match &self.role {
             Role::Follower => true,
-            Role::Candidate(candidate) => matches!(candidate.standing, Standing::Pre),
+            Role::Candidate(candidate) => candidate.is_pre(),
             _ => false,
         };
         let granted = free && up_to_date && idle;

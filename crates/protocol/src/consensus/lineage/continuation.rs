@@ -126,11 +126,8 @@ impl Core {
     }
 
     pub(crate) fn continue_if_allowed(&mut self, out: &mut Outputs) {
-        let recovering = self
-            .lineages
-            .leaderless
-            .as_ref()
-            .is_some_and(|state| state.recovering);
+        let leaderless = self.lineages.leaderless.as_deref();
+        let recovering = leaderless.is_some_and(|state| state.recovering);
         if self.damage.abstains() && !recovering {
             if let Some(source) = self.better_copy() {
                 self.copy_from(source, out);
@@ -146,11 +143,7 @@ impl Core {
         let is_new = self.log.membership().standing(&self.me()).is_none();
         // Once this member has started to copy a peer's log, it must finish. `grounds()` cannot
         // decide this, because it may return `None` while the log is only partly copied.
-        let has_begun = self
-            .lineages
-            .leaderless
-            .as_ref()
-            .is_some_and(|state| state.copying.is_some());
+        let has_begun = leaderless.is_some_and(|state| state.copying.is_some());
         let needs_copy = is_new
             || has_begun
             || recovering

@@ -239,11 +239,8 @@ impl Core {
     }
 
     pub(crate) fn on_set_aside(&mut self) {
-        if let Some(done) = self
-            .lineages
-            .leaderless
-            .as_mut()
-            .and_then(|state| state.set_aside.as_mut())
+        if let Some(state) = &mut self.lineages.leaderless
+            && let Some(done) = &mut state.set_aside
         {
             *done = true;
         }

@@ -140,11 +140,7 @@ impl Core {
         }
         self.links.insert(peer);
         self.wake();
-        let members = self.log.membership().members();
-        let known = members
-            .map(|(member, _)| member)
-            .find(|member| member.peer == peer)
-            .copied();
+        let known = self.log.membership().member_on(peer);
         if known.is_some_and(|member| {
             self.log.membership().is_voter(&member) && self.fate(&member).is_none()
         }) {
@@ -154,11 +150,7 @@ impl Core {
         self.say_hello(known.unwrap_or(Member::new(peer, 0)), true, out);
         if let Role::Leader(leader) = &mut self.role {
             leader.heartbeat_at = leader.heartbeat_at.min(self.now);
-        } else if self
-            .following
-            .leader
-            .is_some_and(|leader| leader.peer == peer)
-        {
+        } else if self.following.is_led_by(peer) {
             // The previous link may have lost proposals, and the resend timer is slow for large ones.
             self.proposals.requeue();
         }
@@ -174,12 +166,7 @@ impl Core {
             fresh.joining.take_if(|(_, contact)| contact.peer == peer);
         }
         // If the lost link was to the leader, suspect it now rather than at the election timeout.
-        if self
-            .following
-            .leader
-            .is_some_and(|leader| leader.peer == peer)
-            && matches!(self.role, Role::Follower)
-            && self.is_voter()
+        if self.following.is_led_by(peer) && matches!(self.role, Role::Follower) && self.is_voter()
         {
             if self.following.quiet {
                 self.following.heard = self.now;
@@ -187,11 +174,7 @@ impl Core {
             }
             self.suspect_leader();
         }
-        if self
-            .following
-            .leader
-            .is_some_and(|leader| leader.peer == peer)
-        {
+        if self.following.is_led_by(peer) {
             self.following.quiet = false;
         }
     }
@@ -484,7 +467,7 @@ impl Core {
         } else if lineage != self.lineage() {
             if self.following.leader == Some(from) && self.kinship(lineage, hello).descends {
                 // Stop following the leader, because it has moved on to a successor lineage.
-                self.become_follower(self.storing.hard().term, None, out);
+                self.step_down(out);
             }
             if let Some(state) = &mut self.lineages.leaderless {
                 state.look_at = self.now;
@@ -592,8 +575,7 @@ impl Core {
         if matches!(self.role, Role::Retired(_)) && unsealed && hello.leader == Some(from) {
             // This member began merging into another lineage because its own lineage seemed to have
             // no leader. The sender turns out to be its leader, so cancel the merge.
-            let term = self.storing.hard().term;
-            self.become_follower(term, None, out);
+            self.step_down(out);
         }
         let leads = [self.following.leader, hello.leader].contains(&Some(from));
         if self.following.quiet && leads {

@@ -89,11 +89,7 @@ impl Core {
         let non_members: Vec<_> = self
             .links
             .iter()
-            .filter(|peer| {
-                membership
-                    .members()
-                    .all(|(member, _)| member.peer != **peer)
-            })
+            .filter(|peer| membership.member_on(**peer).is_none())
             .copied()
             .collect();
         for peer in non_members {
@@ -315,10 +311,7 @@ impl Core {
                 .values()
                 .any(|progress| progress.knows_commit < index)
         };
-        if leader.sealed_since.is_none() {
-            leader.sealed_since = Some(cx.now);
-        }
-        let since = leader.sealed_since.unwrap_or(cx.now);
+        let since = *leader.sealed_since.get_or_insert(cx.now);
         let all_stored = leader
             .peers
             .values()
@@ -376,12 +369,7 @@ impl Core {
         }
         let death_timeout = self.config.death_timeout();
         let grace = death_timeout * 8 + self.rng.upto(death_timeout);
-        let of_winner = self
-            .lineages
-            .survey
-            .reports
-            .values()
-            .filter(|report| report.lineage == winner);
+        let of_winner = self.reports().filter(|report| report.lineage == winner);
         let shared = of_winner
             .map(|report| self.kinship(winner, &report.hello).shared)
             .max()
@@ -438,8 +426,7 @@ impl Core {
             if retired.lacks_commands() {
                 out.push(Output::Event(Event::Apart(retired.winner)));
             }
-            let term = self.storing.hard().term;
-            self.become_follower(term, None, out);
+            self.step_down(out);
             self.following.heard = self.now;
             return true;
         }

@@ -14,13 +14,8 @@ use crate::{
 impl Core {
     /// Returns the reports of linked peers that already hold the group's state.
     pub(crate) fn holders(&self) -> impl Iterator<Item = &Report> {
-        let reports = self
-            .lineages
-            .survey
-            .reports
-            .values()
-            .map(|report| &**report);
-        reports.filter(|report| report.has_state() && !is_orphan(report))
+        self.reports()
+            .filter(|report| report.has_state() && !is_orphan(report))
     }
 
     /// Extends the bootstrap delay by the time for which the process was suspended. A member

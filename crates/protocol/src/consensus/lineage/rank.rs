@@ -58,7 +58,7 @@ fn age_in(hello: &Hello) -> Option<Duration> {
 impl Core {
     /// Adopts the lineage's age from members that have known the lineage for longer.
     pub(crate) fn learn_age(&mut self) {
-        let reports = self.lineages.survey.reports.values();
+        let reports = self.reports();
         let fellows = reports.filter(|it| it.lineage == self.lineage() && it.trusted().is_some());
         let ages = fellows.filter_map(|it| Some(Age::new(age_in(&it.hello)?, it.heard)));
         let oldest = ages

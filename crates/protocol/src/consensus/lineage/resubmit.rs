@@ -49,10 +49,6 @@ pub(crate) struct Retired {
 }
 
 impl Retired {
-    pub(crate) fn deadline(&self) -> Instant {
-        self.retry_at
-    }
-
     /// Restarts the resubmission at the first log entry that follows `after`.
     pub(crate) fn start_over(&mut self, after: Prefix, lacking: Option<Resubmit>) {
         self.next = after.index.next();

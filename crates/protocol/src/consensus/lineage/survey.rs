@@ -119,21 +119,21 @@ impl Core {
         }
     }
 
+    /// Returns the latest hello of each linked peer, however old.
+    pub(super) fn reports(&self) -> impl Iterator<Item = &Report> {
+        self.lineages.survey.reports.values().map(Box::as_ref)
+    }
+
     /// Returns the latest hello of each peer that was heard from within the election timeout. A
     /// leaderless member polls its peers for hellos, so for such a member the result covers
     /// every reachable peer.
     pub(crate) fn in_reach(&self) -> impl Iterator<Item = &Report> {
         let since = self.lineages.leaderless.as_ref().map(|state| state.since);
-        self.lineages
-            .survey
-            .reports
-            .values()
-            .map(|report| &**report)
-            .filter(move |report| {
-                Some(report.heard) >= since
-                    && self.now.since(report.heard) < self.config.election_timeout
-                    && !self.has_ended(&report.member)
-            })
+        self.reports().filter(move |report| {
+            Some(report.heard) >= since
+                && self.now.since(report.heard) < self.config.election_timeout
+                && !self.has_ended(&report.member)
+        })
     }
 
     /// Returns whether a hello has come over the current link to this peer.
@@ -146,8 +146,7 @@ impl Core {
         if self.config.process.is_none() {
             return Some(self.me());
         }
-        let mut reports = self.lineages.survey.reports.values();
-        let durable = reports.find(|report| {
+        let durable = self.reports().find(|report| {
             report.votes() && report.trusted().is_some_and(|it| it.process.is_none())
         });
         durable.map(|report| report.member)
@@ -247,14 +246,12 @@ impl Core {
         if !self.storing.hard().history.ancestry.branches.is_empty() {
             return;
         }
-        let fellows = self
-            .lineages
-            .survey
-            .reports
-            .values()
-            .filter(|report| report.lineage == self.lineage());
-        let mut known = fellows.filter_map(|report| Some(&report.trusted()?.ancestry));
-        if let Some(ancestry) = known.find(|known| !known.branches.is_empty()).cloned() {
+        let known = self
+            .reports()
+            .filter(|report| report.lineage == self.lineage())
+            .filter_map(|report| Some(&report.trusted()?.ancestry))
+            .find(|known| !known.branches.is_empty());
+        if let Some(ancestry) = known.cloned() {
             self.storing.change().history.ancestry = ancestry;
         }
     }
@@ -269,7 +266,7 @@ impl Core {
             .filter(|report| report.member == *voter)
             .and_then(|report| report.trusted()?.process.map(Fate::Open))
             .or_else(|| self.lineages.survey.unlinked_learners.get(voter).copied());
-        let reports = self.lineages.survey.reports.values();
+        let reports = self.reports();
         let hearsay = reports.filter_map(|report| fate_in(&report.trusted()?.volatile, voter));
         let fate = hearsay.chain(own_word).chain(self.fate(voter)).max()?;
         // If the node has restarted with a later incarnation, its in-memory state is gone.
@@ -337,7 +334,7 @@ impl Core {
         // The remaining voters cannot form a majority. Step down or stop following the exited
         // leader now, instead of waiting for a timeout.
         if self.is_leader() || self.following.leader == Some(member) {
-            self.become_follower(self.storing.hard().term, None, out);
+            self.step_down(out);
         }
     }
 }

@@ -462,8 +462,7 @@ impl Core {
         let is_removed = self.log.membership().standing(&self.me()).is_none();
         if let Some((leader, mut cx)) = self.leading() {
             leader.heartbeat(false, &mut cx, out);
-            let term = self.storing.hard().term;
-            self.become_follower(term, None, out);
+            self.step_down(out);
             if is_removed && self.is_leaving() {
                 self.left(out);
             }

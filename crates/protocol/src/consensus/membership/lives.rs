@@ -93,8 +93,7 @@ impl Core {
     /// `before` may be higher than the member's current incarnation.
     pub(crate) fn renew_incarnation(&mut self, before: u64, out: &mut Outputs) {
         if matches!(self.role, Role::Leader(_)) {
-            let term = self.storing.hard().term;
-            self.become_follower(term, None, out);
+            self.step_down(out);
         }
         let was = self.me();
         let incarnation = next_incarnation(&self.config, before, &mut self.rng);
@@ -184,10 +183,7 @@ impl Core {
         out: &mut Outputs,
     ) {
         let membership = self.log.membership();
-        let known = membership
-            .members()
-            .find(|(member, _)| member.peer == from.peer)
-            .map(|(member, _)| *member);
+        let known = membership.member_on(from.peer);
         let Some(known) = known.map(|member| member.incarnation) else {
             return;
         };
@@ -196,7 +192,7 @@ impl Core {
             self.later.remove(&from.peer);
         } else if from.incarnation > known {
             self.later
-                .retain(|peer, _| membership.members().any(|(member, _)| member.peer == *peer));
+                .retain(|peer, _| membership.member_on(*peer).is_some());
             self.later.insert(from.peer, from.incarnation);
         } else if (own || lineage.is_none()) && !mutant!("slow-clock-shuts-out") {
             let body = Body::Outlived {

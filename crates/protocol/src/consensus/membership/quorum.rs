@@ -6,7 +6,7 @@
 use {
     crate::consensus::{
         config::limits,
-        ids::Member,
+        ids::{Member, PeerKey},
         wire::{Reader, WireError, check_limit, put_member, put_members},
     },
     bytes::BytesMut,
@@ -115,6 +115,12 @@ impl Membership {
             .iter()
             .map(|member| (member, Standing::Observer));
         voters.chain(learners).chain(observers)
+    }
+
+    /// Returns the member that runs on the node `peer`, whatever its incarnation.
+    pub(crate) fn member_on(&self, peer: PeerKey) -> Option<Member> {
+        let mut members = self.members().map(|(member, _)| *member);
+        members.find(|member| member.peer == peer)
     }
 
     /// Returns the number of members.
@@ -279,9 +285,7 @@ impl Membership {
     pub(crate) fn decode_replacement(reader: &mut Reader) -> Result<Self, WireError> {
         let mut membership = Self::decode(reader)?;
         let (old, new) = (reader.member()?, reader.member()?);
-        let stays = membership
-            .members()
-            .any(|(member, _)| member.peer == old.peer);
+        let stays = membership.member_on(old.peer).is_some();
         if stays || !membership.is_voter(&new) {
             return Err(WireError::Invalid(
                 "replacement does not match the membership",

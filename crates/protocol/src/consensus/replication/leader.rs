@@ -500,8 +500,7 @@ impl Core {
         let settled = cx.now.since(leader.since) >= cx.config.election_timeout;
         if settled && !leader.hears_quorum(&cx) && !mutant!("no-check-quorum") {
             // No majority has responded in time. Step down, as another leader may exist by now.
-            let term = cx.storing.hard().term;
-            self.become_follower(term, None, out);
+            self.step_down(out);
             return;
         }
         let idle = may_rest && leader.is_idle(&cx);
