@@ -45,7 +45,7 @@ pub(crate) fn check(own: &Shape, active: &Shape) -> Result<(), String> {
                     }
                 }
             }
-            (new, old) if is_same_kind(new, old) => {
+            (new, old) if new.is_like(old) => {
                 pairs.extend(
                     new.parts()
                         .zip(old.parts())
@@ -56,13 +56,4 @@ pub(crate) fn check(own: &Shape, active: &Shape) -> Result<(), String> {
         }
     }
     Ok(())
-}
-
-fn is_same_kind(new: &Node, old: &Node) -> bool {
-    match (new, old) {
-        (Node::Number(new), Node::Number(old)) => new == old,
-        (Node::Array(new, _), Node::Array(old, _)) => new == old,
-        (Node::Tuple(new), Node::Tuple(old)) => new.len() == old.len(),
-        _ => core::mem::discriminant(new) == core::mem::discriminant(old),
-    }
 }

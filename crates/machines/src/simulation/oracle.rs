@@ -33,6 +33,7 @@ enum Fate {
     Refused,
 }
 
+#[derive(Default)]
 pub(super) struct Oracle<'a> {
     releases: &'a [Release],
     /// A hash of each entry's effects, and the member that has applied it first.
@@ -71,18 +72,10 @@ fn hash_reply(reply: &Reply) -> u64 {
 }
 
 impl<'a> Oracle<'a> {
-    pub(super) const fn new(releases: &'a [Release]) -> Self {
+    pub(super) fn new(releases: &'a [Release]) -> Self {
         Self {
             releases,
-            entries: Vec::new(),
-            fates: Vec::new(),
-            batches: BTreeMap::new(),
-            terms: BTreeMap::new(),
-            outputs: Vec::new(),
-            sent: BTreeMap::new(),
-            received: BTreeMap::new(),
-            client_commands: 0,
-            leader_commands: 0,
+            ..Self::default()
         }
     }
 

@@ -6,7 +6,7 @@ use {
     super::{MAX_VALUE_BYTES, Value, ValueError, error::quoted, numbers::is_rounded, spelling},
     crate::{
         encoding::MAX_DEPTH,
-        shape::{Id, Node, Number, Record, Shape, Shown, Variant},
+        shape::{Id, Node, Number, Range, Record, Shape, Shown, Variant},
     },
     core::{borrow::Borrow, fmt::Display},
 };
@@ -166,8 +166,7 @@ impl Fitter<'_> {
     /// Converts hex digits or an address to the array or tuple `id`.
     fn spelled(&mut self, id: Id, text: &str) -> Option<Value> {
         let value = match self.shape.node(id) {
-            Node::Array(_, of) if !self.shape.is_octet(*of) => None,
-            Node::Array(..) => spelling::hex(text).map(Value::Bytes),
+            Node::Array(_, of) if self.shape.is_octet(*of) => spelling::hex(text).map(Value::Bytes),
             _ => None,
         };
         let value = value.or_else(|| Some(spelling::address(text)?.1))?;
@@ -181,10 +180,8 @@ impl Fitter<'_> {
         elements: impl ExactSizeIterator<Item = impl Borrow<Value>>,
     ) -> Result<Value> {
         let node = self.shape.node(id);
-        match node {
-            Node::Array(len, _) => check_len(*len as usize, elements.len())?,
-            Node::Tuple(of) => check_len(of.len(), elements.len())?,
-            _ => {}
+        if let Some(len) = node.arity() {
+            check_len(len, elements.len())?;
         }
         if matches!(node, Node::Seq(of) | Node::Array(_, of) if self.shape.is_octet(*of)) {
             return octets(elements);
@@ -485,20 +482,12 @@ fn number(kind: Number, value: &Value) -> Result<Value> {
         (_, Value::Signed(integer)) => (u128::try_from(*integer).ok(), Some(*integer)),
         _ => return Err(expected(kind, value)),
     };
-    let unsigned = |bits: u32| unsigned.filter(|one| *one <= u128::MAX >> (128 - bits));
-    let signed = |bits: u32| signed.filter(|one| matches!(*one >> (bits - 1), 0 | -1));
-    let fitted = match kind {
-        Number::U8 => unsigned(8).map(Value::Unsigned),
-        Number::U16 => unsigned(16).map(Value::Unsigned),
-        Number::U32 => unsigned(32).map(Value::Unsigned),
-        Number::U64 => unsigned(64).map(Value::Unsigned),
-        Number::U128 => unsigned(128).map(Value::Unsigned),
-        Number::I8 => signed(8).map(Value::Signed),
-        Number::I16 => signed(16).map(Value::Signed),
-        Number::I32 => signed(32).map(Value::Signed),
-        Number::I64 => signed(64).map(Value::Signed),
-        Number::I128 => signed(128).map(Value::Signed),
-        Number::F32 | Number::F64 => None,
+    let unsigned = |bits: u8| unsigned.filter(|one| *one <= u128::MAX >> (128 - bits));
+    let signed = |bits: u8| signed.filter(|one| matches!(*one >> (bits - 1), 0 | -1));
+    let fitted = match kind.range() {
+        Range::Unsigned(bits) => unsigned(bits).map(Value::Unsigned),
+        Range::Signed(bits) => signed(bits).map(Value::Signed),
+        Range::Float(_) => None,
     };
     fitted.ok_or_else(out_of_range)
 }

@@ -329,19 +329,12 @@ impl<'s> Comparison<'s> {
                 (Some(of), None)
                     if matches!(self.reader.node(of), Node::Unit | Node::Option(_)) => {}
                 (None, Some(of)) if matches!(self.writer.node(of), Node::Unit) => {}
-                (known, _) => self.differ(format_args!(
-                    "the variant \"{name}\" holds {} at the producer, and {} at the consumer",
-                    if known.is_some() {
-                        "nothing"
-                    } else {
-                        "a value"
-                    },
-                    if known.is_some() {
-                        "a value"
-                    } else {
-                        "nothing"
-                    },
-                )),
+                (known, sent) => {
+                    let [sent, known] = [sent, known].map(|of| of.map_or("nothing", |_| "a value"));
+                    self.differ(format_args!(
+                        "the variant \"{name}\" holds {sent} at the producer, and {known} at the consumer"
+                    ));
+                }
             }
         }
     }
@@ -403,7 +396,7 @@ impl Number {
         }
     }
 
-    const fn range(self) -> Range {
+    pub(crate) const fn range(self) -> Range {
         match self {
             Self::I8 => Range::Signed(8),
             Self::I16 => Range::Signed(16),
@@ -423,7 +416,7 @@ impl Number {
 
 /// The bit width of an integer type, or the significand width of a float type.
 #[derive(Clone, Copy)]
-enum Range {
+pub(crate) enum Range {
     Unsigned(u8),
     Signed(u8),
     Float(u8),

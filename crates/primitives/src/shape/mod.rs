@@ -19,7 +19,6 @@ mod tests;
 mod text;
 mod uuids;
 
-pub(crate) use probe::{Probed, probe};
 pub use {
     crate::encoding::{Stored, WouldErase},
     compare::{Mismatch, Reading},
@@ -40,6 +39,10 @@ use {
         collections::HashSet,
         sync::{Arc, OnceLock},
     },
+};
+pub(crate) use {
+    compare::Range,
+    probe::{Probed, probe},
 };
 
 /// Maximum size of an encoded shape in bytes. [`Shape::of`] returns `None` for larger shapes.

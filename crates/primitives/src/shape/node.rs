@@ -133,7 +133,8 @@ impl Node {
     }
 
     /// Returns whether two nodes are equal apart from their parts' types, and from aliases and flags.
-    pub(super) fn is_like(&self, other: &Self) -> bool {
+    #[doc(hidden)]
+    pub fn is_like(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Struct(ours), Self::Struct(theirs)) => {
                 let names = ours.fields.iter().map(|field| &field.name);

@@ -1,7 +1,7 @@
 //! Probes an enum, one variant at a time.
 
 use {
-    super::{Draft, Probe, Prober, Stop, VisitEnum},
+    super::{Draft, Prober, Stop, VisitEnum},
     crate::shape::{Id, Node, Variant, positions::ALIAS_SEPARATOR},
     core::{
         hash::{Hash, Hasher},
@@ -132,15 +132,6 @@ pub(super) struct Pick<'p> {
     seen: &'p mut Seen,
 }
 
-impl<'p> Pick<'p> {
-    fn probe(self) -> Probe<'p> {
-        Probe {
-            prober: self.prober,
-            depth: self.depth,
-        }
-    }
-}
-
 impl<'de> EnumAccess<'de> for Pick<'_> {
     type Error = Stop;
     type Variant = Self;
@@ -168,11 +159,13 @@ impl<'de> VariantAccess<'de> for Pick<'_> {
     }
 
     fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, Stop> {
-        seed.deserialize(self.probe())
+        seed.deserialize(self.prober.probe(self.depth))
     }
 
     fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, Stop> {
-        self.probe().deserialize_tuple(len, visitor)
+        self.prober
+            .probe(self.depth)
+            .deserialize_tuple(len, visitor)
     }
 
     fn struct_variant<V: Visitor<'de>>(
@@ -180,6 +173,8 @@ impl<'de> VariantAccess<'de> for Pick<'_> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Stop> {
-        self.probe().deserialize_struct("", fields, visitor)
+        self.prober
+            .probe(self.depth)
+            .deserialize_struct("", fields, visitor)
     }
 }

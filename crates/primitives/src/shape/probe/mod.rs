@@ -230,10 +230,7 @@ impl Prober {
     fn run(&mut self, deserialize: fn(Probe<'_>)) -> bool {
         for _ in 0..MAX_RUNS {
             self.last = None;
-            deserialize(Probe {
-                prober: self,
-                depth: 0,
-            });
+            deserialize(self.probe(0));
             match self.last.filter(|_| !self.is_too_large) {
                 Some(root) if self.is_known(root) => return true,
                 Some(_) => {}
@@ -241,6 +238,13 @@ impl Prober {
             }
         }
         false
+    }
+
+    const fn probe(&mut self, depth: usize) -> Probe<'_> {
+        Probe {
+            prober: self,
+            depth,
+        }
     }
 
     fn add(&mut self, draft: Draft) -> Id {
@@ -392,7 +396,7 @@ impl Request<'_> {
     fn learn(self, prober: &mut Prober, depth: usize, draft: Draft) -> Draft {
         match (self, draft) {
             (Self::Option(visit), _) => {
-                drop(visit(Probe { prober, depth }));
+                drop(visit(prober.probe(depth)));
                 let of = prober.asked();
                 prober.when_settled(&[of], || Node::Option(of))
             }
@@ -506,10 +510,7 @@ impl<'de> Deserializer<'de> for Probe<'_> {
         if self.depth == MAX_DEPTH {
             return self.is(Node::Any);
         }
-        visitor.visit_newtype_struct(Probe {
-            prober: self.prober,
-            depth: self.depth + 1,
-        })
+        visitor.visit_newtype_struct(self.prober.probe(self.depth + 1))
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
@@ -566,10 +567,7 @@ struct Entry<'p> {
 impl Entry<'_> {
     fn ask<'de, T: DeserializeSeed<'de>, O>(&mut self, seed: T) -> Result<O, Stop> {
         self.prober.last = None;
-        drop(seed.deserialize(Probe {
-            prober: self.prober,
-            depth: self.depth,
-        }));
+        drop(seed.deserialize(self.prober.probe(self.depth)));
         Err(Stop::Done)
     }
 }

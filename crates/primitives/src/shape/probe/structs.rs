@@ -1,7 +1,7 @@
 //! Probes a struct: its fields' types, their aliases, which of them are required, and whether others are refused.
 
 use {
-    super::{Draft, Mode, Probe, Prober, Stop, VisitFields},
+    super::{Draft, Mode, Prober, Stop, VisitFields},
     crate::shape::{Field, Id, Node, Record},
     core::{
         any::type_name,
@@ -275,10 +275,7 @@ impl<'de> MapAccess<'de> for &mut Given<'_> {
             return made;
         }
         self.seed = type_name::<T>();
-        drop(seed.deserialize(Probe {
-            prober: self.prober,
-            depth: self.depth,
-        }));
+        drop(seed.deserialize(self.prober.probe(self.depth)));
         Err(Stop::Done)
     }
 }

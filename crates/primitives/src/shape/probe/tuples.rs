@@ -162,10 +162,7 @@ impl Elements<'_> {
             ));
         }
         self.prober.last = None;
-        Some(Source::Probe(Probe {
-            prober: self.prober,
-            depth: self.depth,
-        }))
+        Some(Source::Probe(self.prober.probe(self.depth)))
     }
 }
 
