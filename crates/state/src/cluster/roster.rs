@@ -59,6 +59,11 @@ pub enum Amendment {
 }
 
 impl Roster {
+    /// Returns the time of the latest step, or zero.
+    pub(super) fn stepped_at(&self) -> u64 {
+        self.steps.back().map_or(0, |(at, _)| *at)
+    }
+
     fn retire(&mut self, node: Digest) {
         self.retired.retain(|id| *id != node);
         self.retired.push_back(node);
@@ -68,7 +73,7 @@ impl Roster {
     }
 
     fn log(&mut self, reason: String, now: u64) {
-        let earliest = self.steps.back().map_or(1, |(at, _)| at.saturating_add(1));
+        let earliest = self.stepped_at().saturating_add(1);
         self.steps.push_back((now.max(earliest), reason));
         if self.steps.len() > MAX_STEPS {
             self.steps.pop_front();

@@ -28,6 +28,14 @@ pub struct Place {
 }
 
 impl Place {
+    /// Returns the place of an offset whose position is unknown.
+    pub(super) const fn at(offset: u64) -> Self {
+        Self {
+            offset,
+            position: 0,
+        }
+    }
+
     /// Returns the place that follows a record of this size.
     pub const fn after(self, size: usize) -> Self {
         Self {

@@ -299,10 +299,7 @@ impl Consumers {
     pub(super) fn admit_due(&mut self, number: u64, before: u64, item: &Kept) -> bool {
         let is_new = number >= self.later.due;
         self.pass(Reach {
-            next: Place {
-                offset: before,
-                position: 0,
-            },
+            next: Place::at(before),
             due: number + 1,
         });
         is_new && self.add_kept(item.handle, before, item)

@@ -244,12 +244,7 @@ impl State {
                     checksum,
                 });
                 (self.end, self.now) = (end, self.now.max(last_time));
-                out.push(Appended {
-                    segment: position,
-                    position,
-                    records: records.to_vec(),
-                    value: Bytes::new(),
-                });
+                out.push(Appended::whole_file(position, records.to_vec()));
             }
             Import::End { end, ids } => {
                 require(!self.keeps_ids())?;
@@ -370,12 +365,7 @@ impl State {
         }
         self.is_extended = true;
         self.shelves.all.insert(id, shelf);
-        out.push(Appended {
-            segment: id,
-            position: id,
-            records: records.to_vec(),
-            value: Bytes::new(),
-        });
+        out.push(Appended::whole_file(id, records.to_vec()));
         Some(())
     }
 

@@ -119,14 +119,7 @@ impl State {
     pub(super) fn pass_hole(&mut self, name: &str) -> Result<(), Refusal> {
         let next = self.group(name)?.next.offset;
         if let Err(Refusal::Gap { first, .. }) = self.locate(next) {
-            self.group(name)?.skip(
-                next,
-                Place {
-                    offset: first,
-                    position: 0,
-                },
-                0,
-            );
+            self.group(name)?.skip(next, Place::at(first), 0);
         }
         Ok(())
     }

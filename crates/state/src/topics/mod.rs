@@ -106,6 +106,17 @@ pub struct Appended {
     pub value: Bytes,
 }
 
+impl Appended {
+    const fn whole_file(id: u64, records: Vec<u8>) -> Self {
+        Self {
+            segment: id,
+            position: id,
+            records,
+            value: Bytes::new(),
+        }
+    }
+}
+
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct State {
     /// The number of commands that have been applied.
@@ -415,10 +426,7 @@ impl State {
             )));
         }
         let reach = Reach {
-            next: Place {
-                offset,
-                position: 0,
-            },
+            next: Place::at(offset),
             due: self.line.number_at(offset + 1),
         };
         let born = if self.is_extended { self.version } else { 0 };

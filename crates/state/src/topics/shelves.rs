@@ -6,7 +6,6 @@
 
 use {
     super::{Appended, Kept, Place, Segment, State},
-    bytes::Bytes,
     core::ops::Range,
     mosaik_storage::segments::Record,
     serde::{Deserialize, Serialize},
@@ -221,12 +220,7 @@ impl State {
         self.shelves.all.insert(position, shelf);
         self.shelves.written += live;
         self.shelves.live += live;
-        out.push(Appended {
-            segment: position,
-            position,
-            records,
-            value: Bytes::new(),
-        });
+        out.push(Appended::whole_file(position, records));
     }
 }
 

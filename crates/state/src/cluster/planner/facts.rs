@@ -30,7 +30,7 @@ pub struct Record {
 impl Record {
     /// Reads the record for a server that has run since `started_at`.
     pub fn of(state: &State, group: &Digest, started_at: u64, now: u64) -> Self {
-        let changed_at = state.roster.steps.back().map_or(0, |(at, _)| *at);
+        let changed_at = state.roster.stepped_at();
         let object = state.directory.objects.get(group);
         let created_at = object.map(|object| object.created_at);
         let created_at = created_at.or_else(|| Some(state.logs.all.get(group)?.created_at));

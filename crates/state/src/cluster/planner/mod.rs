@@ -236,7 +236,7 @@ impl View<'_> {
         {
             return Err("this server is copying the data".to_owned());
         }
-        let stepped_at = self.state.roster.steps.back().map_or(0, |(at, _)| *at);
+        let stepped_at = self.state.roster.stepped_at();
         if self.state.is_spread() && self.now.abs_diff(stepped_at) < STEP_SEEN {
             return Err("the servers are taking a step".to_owned());
         }

@@ -107,9 +107,8 @@ impl View<'_> {
         let new = self.applicants().filter(|id| timers.of(id).is_none());
         let new: Vec<_> = new.take(room).collect();
         if !state.is_spread() {
-            let stepped_at = state.roster.steps.back().map_or(0, |(at, _)| *at);
             let lingers = self.running_retirees().next().is_some()
-                && self.now >= stepped_at.saturating_add(SPARE_TIME);
+                && self.now >= state.roster.stepped_at().saturating_add(SPARE_TIME);
             let has_waited = new.len() > 1 || !new.is_empty() && timers.spare_for() >= SPARE_TIME;
             let has_units = !state.descriptions.is_empty() && !state.has_own_groups();
             let is_leaving = |id| self.departure(id).is_some();
@@ -368,8 +367,7 @@ impl View<'_> {
         if !splits.is_empty() && layout.items.iter().all(|item| item.is_led) {
             return Decision::Moving("a shared log of topics is being split".to_owned());
         }
-        let stepped_at = state.roster.steps.back().map_or(0, |(at, _)| *at);
-        let tolerance = if self.now < stepped_at.saturating_add(MOMENTUM) {
+        let tolerance = if self.now < state.roster.stepped_at().saturating_add(MOMENTUM) {
             Tolerance::Moving
         } else {
             Tolerance::Resting

@@ -84,7 +84,7 @@ impl Timers {
             .iter()
             .filter_map(|(id, _)| Some((*id, next(id)?)))
             .collect();
-        let stepped_at = view.state.roster.steps.back().map_or(0, |(at, _)| *at);
+        let stepped_at = view.state.roster.stepped_at();
         let is_calm = core::mem::replace(&mut self.stepped_at, stepped_at) == stepped_at;
         // A busy spare is often late with an answer, and the count would never reach its end.
         let is_late = |id: &Digest| !view.reports.contains_key(id) && !view.state.is_in_service(id);
