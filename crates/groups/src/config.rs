@@ -165,57 +165,15 @@ impl GroupConfig {
         config
     }
 
-    #[must_use]
-    #[doc(hidden)]
-    pub fn with_labels(mut self, name: Option<Arc<str>>, kind: Option<Arc<str>>) -> Self {
-        self.name = name.unwrap_or(self.name);
-        self.kind = kind.unwrap_or(self.kind);
-        self
-    }
-
-    #[doc(hidden)]
-    pub const fn types(&self) -> &[String; 2] {
-        &self.types
-    }
-
-    #[doc(hidden)]
-    pub fn subject(&self) -> Subject {
-        report!(Subject {
-            id: self.id,
-            name: self.name.to_string(),
-        })
-    }
-
-    #[doc(hidden)]
-    pub fn kind(&self) -> &str {
-        &self.kind
-    }
-
     /// Returns a digest of the group's kind and name, which ignores its types and settings.
     pub(crate) fn name_key(&self) -> Digest {
         let of_program = || self.key.fingerprint().derive(&*self.name);
         self.naming.key.unwrap_or_else(of_program)
     }
 
-    /// Returns whether the group runs a program's own state machine.
-    #[doc(hidden)]
-    pub fn is_programs(&self) -> bool {
-        *self.kind == *PROGRAM_KIND && !self.is_registry()
-    }
-
     /// Returns whether this is the keepers' registry.
     pub(crate) const fn is_registry(&self) -> bool {
         matches!(self.hosting_mode, HostingMode::Registry(_))
-    }
-
-    /// Returns the ids that this collection would have with compatible value types, each with a
-    /// description of the difference.
-    #[doc(hidden)]
-    pub fn alternatives(&self) -> Vec<(GroupId, String)> {
-        let kinds = self.naming.alternatives.iter();
-        kinds
-            .map(|kind| (self.id_as(kind), format!("as a {kind}")))
-            .collect()
     }
 
     /// Returns the id that this collection would have with another description.
@@ -244,26 +202,6 @@ impl GroupConfig {
         }
     }
 
-    /// Folds `secret` into the key.
-    #[must_use]
-    #[doc(hidden)]
-    pub fn with_secret(mut self, secret: GroupSecret) -> Self {
-        self.key = match secret {
-            GroupSecret::None => return self,
-            GroupSecret::Empty => GroupKey::random(),
-            GroupSecret::Some(secret) => GroupKey::new(secret.derive(self.plain_key.secret())),
-        };
-        self.secret = secret;
-        self.id = self.id_with(&self.consensus);
-        self
-    }
-
-    /// Returns whether the group is closed to nodes that know only its name.
-    #[doc(hidden)]
-    pub fn is_protected(&self) -> bool {
-        self.has_secret() || !self.signatures.is_empty()
-    }
-
     /// Admits only peers that `validators` accept, without changing the id.
     pub(super) fn with_gate(mut self, validators: &[Arc<dyn TicketValidator>]) -> Self {
         self.auth.extend_from_slice(validators);
@@ -281,20 +219,6 @@ impl GroupConfig {
 
     pub(super) const fn has_secret(&self) -> bool {
         !matches!(self.secret, GroupSecret::None)
-    }
-
-    /// Restricts writes to peers that have a valid ticket for each validator.
-    #[must_use]
-    #[doc(hidden)]
-    pub fn with_writers(mut self, writers: Vec<Arc<dyn TicketValidator>>) -> Self {
-        for validator in &writers {
-            let signature = Digest::hash(b"mosaik.groups.writers").derive(validator.signature());
-            self.signatures.push(signature);
-            self.id = self.id_with(&self.consensus);
-            self.auth_signature = self.auth_signature.derive(signature);
-        }
-        self.writers = writers;
-        self
     }
 
     pub(crate) const fn with_durability(mut self, durability: Durability) -> Self {
@@ -355,9 +279,78 @@ impl GroupConfig {
     ) -> Result<Option<Expiration>, InvalidTicket> {
         peer.validate_tickets(&self.auth)
     }
+}
+
+#[doc(hidden)]
+impl GroupConfig {
+    #[must_use]
+    pub fn with_labels(mut self, name: Option<Arc<str>>, kind: Option<Arc<str>>) -> Self {
+        self.name = name.unwrap_or(self.name);
+        self.kind = kind.unwrap_or(self.kind);
+        self
+    }
+
+    pub const fn types(&self) -> &[String; 2] {
+        &self.types
+    }
+
+    pub fn subject(&self) -> Subject {
+        report!(Subject {
+            id: self.id,
+            name: self.name.to_string(),
+        })
+    }
+
+    pub fn kind(&self) -> &str {
+        &self.kind
+    }
+
+    /// Returns whether the group runs a program's own state machine.
+    pub fn is_programs(&self) -> bool {
+        *self.kind == *PROGRAM_KIND && !self.is_registry()
+    }
+
+    /// Returns the ids that this collection would have with compatible value types, each with a
+    /// description of the difference.
+    pub fn alternatives(&self) -> Vec<(GroupId, String)> {
+        let kinds = self.naming.alternatives.iter();
+        kinds
+            .map(|kind| (self.id_as(kind), format!("as a {kind}")))
+            .collect()
+    }
+
+    /// Folds `secret` into the key.
+    #[must_use]
+    pub fn with_secret(mut self, secret: GroupSecret) -> Self {
+        self.key = match secret {
+            GroupSecret::None => return self,
+            GroupSecret::Empty => GroupKey::random(),
+            GroupSecret::Some(secret) => GroupKey::new(secret.derive(self.plain_key.secret())),
+        };
+        self.secret = secret;
+        self.id = self.id_with(&self.consensus);
+        self
+    }
+
+    /// Returns whether the group is closed to nodes that know only its name.
+    pub fn is_protected(&self) -> bool {
+        self.has_secret() || !self.signatures.is_empty()
+    }
+
+    /// Restricts writes to peers that have a valid ticket for each validator.
+    #[must_use]
+    pub fn with_writers(mut self, writers: Vec<Arc<dyn TicketValidator>>) -> Self {
+        for validator in &writers {
+            let signature = Digest::hash(b"mosaik.groups.writers").derive(validator.signature());
+            self.signatures.push(signature);
+            self.id = self.id_with(&self.consensus);
+            self.auth_signature = self.auth_signature.derive(signature);
+        }
+        self.writers = writers;
+        self
+    }
 
     /// Returns the summary of this group that the node publishes in its discovery entry.
-    #[doc(hidden)]
     pub fn membership(&self) -> Membership {
         Membership::new(
             self.group_id(),

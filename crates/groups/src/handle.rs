@@ -109,83 +109,14 @@ impl<M: StateMachine> Group<M> {
         self.0.shared.leader()
     }
 
-    /// Returns whether a zone or keepers make sure that the group is founded only once.
-    #[doc(hidden)]
-    pub fn is_founded_once(&self) -> bool {
-        self.0.is_guarded || self.0.shared.kept.is_some()
-    }
-
-    #[doc(hidden)]
-    pub fn is_keeper(&self) -> bool {
-        self.0.shared.is_keeper()
-    }
-
-    /// Returns a function that tells why the keepers or this node refuse to create the group, as of
-    /// the time of its call.
-    #[doc(hidden)]
-    pub fn refusal(&self) -> impl FnOnce() -> Option<String> + use<M> {
-        let shared = Arc::clone(&self.0.shared);
-        move || {
-            let blocked = shared.blocked.borrow();
-            blocked.not_kept.clone().or_else(|| blocked.namesake())
-        }
-    }
-
     /// Returns this node's bonds: its authenticated sessions with other members of the group.
     pub fn bonds(&self) -> Bonds<M> {
         self.0.shared.bonds.bonds()
     }
 
-    #[doc(hidden)]
-    pub fn local_id(&self) -> PeerId {
-        self.0.local
-    }
-
-    #[doc(hidden)]
-    pub fn shared(&self) -> Arc<Shared> {
-        Arc::clone(&self.0.shared)
-    }
-
     /// Returns the group's configuration.
     pub fn config(&self) -> &GroupConfig {
         &self.0.config
-    }
-
-    /// Returns the value passed to `GroupBuilder::with_view` when this node first joined.
-    #[doc(hidden)]
-    pub fn view<V: Send + Sync + 'static>(&self) -> Option<Arc<V>> {
-        let view: Arc<dyn core::any::Any + Send + Sync> = self.0.view.clone()?;
-        view.downcast().ok()
-    }
-
-    /// Arranges for the group's stored data to be erased when the group stops, provided that this
-    /// node was always the only member and `can_discard(last command's index)` returns `true`. A
-    /// guarded group may have had other members, because they erase their copies when they leave.
-    #[doc(hidden)]
-    pub fn dispose_if(&self, can_discard: impl Fn(Index) -> bool + Send + Sync + 'static) {
-        self.0
-            .shared
-            .can_discard
-            .get_or_init(|| Box::new(can_discard));
-    }
-
-    /// Lets `describe` add to the group's part of this node's reports.
-    #[doc(hidden)]
-    pub fn describe_with(&self, describe: impl Fn(&mut GroupReport) + Send + Sync + 'static) {
-        self.0.shared.describe.get_or_init(|| Box::new(describe));
-    }
-
-    /// Counts a write that was refused before it reached the group.
-    #[doc(hidden)]
-    pub fn count_failed_write(&self, why: &'static str) {
-        self.0.shared.writes.failed(why);
-    }
-
-    /// If a peer has the same group key but a different state machine, returns the name of the
-    /// peer's state machine.
-    #[doc(hidden)]
-    pub fn other_machine(&self) -> Option<String> {
-        self.0.shared.other_machine.lock().clone()
     }
 
     /// Returns futures that wait for a condition, such as a leader being elected.
@@ -468,6 +399,68 @@ impl<M: StateMachine> Group<M> {
                 None => Err(CommandError::GroupTerminated),
             }
         }
+    }
+}
+
+#[doc(hidden)]
+impl<M: StateMachine> Group<M> {
+    /// Returns whether a zone or keepers make sure that the group is founded only once.
+    pub fn is_founded_once(&self) -> bool {
+        self.0.is_guarded || self.0.shared.kept.is_some()
+    }
+
+    pub fn is_keeper(&self) -> bool {
+        self.0.shared.is_keeper()
+    }
+
+    /// Returns a function that tells why the keepers or this node refuse to create the group, as of
+    /// the time of its call.
+    pub fn refusal(&self) -> impl FnOnce() -> Option<String> + use<M> {
+        let shared = Arc::clone(&self.0.shared);
+        move || {
+            let blocked = shared.blocked.borrow();
+            blocked.not_kept.clone().or_else(|| blocked.namesake())
+        }
+    }
+
+    pub fn local_id(&self) -> PeerId {
+        self.0.local
+    }
+
+    pub fn shared(&self) -> Arc<Shared> {
+        Arc::clone(&self.0.shared)
+    }
+
+    /// Returns the value passed to `GroupBuilder::with_view` when this node first joined.
+    pub fn view<V: Send + Sync + 'static>(&self) -> Option<Arc<V>> {
+        let view: Arc<dyn core::any::Any + Send + Sync> = self.0.view.clone()?;
+        view.downcast().ok()
+    }
+
+    /// Arranges for the group's stored data to be erased when the group stops, provided that this
+    /// node was always the only member and `can_discard(last command's index)` returns `true`. A
+    /// guarded group may have had other members, because they erase their copies when they leave.
+    pub fn dispose_if(&self, can_discard: impl Fn(Index) -> bool + Send + Sync + 'static) {
+        self.0
+            .shared
+            .can_discard
+            .get_or_init(|| Box::new(can_discard));
+    }
+
+    /// Lets `describe` add to the group's part of this node's reports.
+    pub fn describe_with(&self, describe: impl Fn(&mut GroupReport) + Send + Sync + 'static) {
+        self.0.shared.describe.get_or_init(|| Box::new(describe));
+    }
+
+    /// Counts a write that was refused before it reached the group.
+    pub fn count_failed_write(&self, why: &'static str) {
+        self.0.shared.writes.failed(why);
+    }
+
+    /// If a peer has the same group key but a different state machine, returns the name of the
+    /// peer's state machine.
+    pub fn other_machine(&self) -> Option<String> {
+        self.0.shared.other_machine.lock().clone()
     }
 }
 

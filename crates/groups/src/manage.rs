@@ -137,48 +137,6 @@ impl<M: StateMachine> Group<M> {
         removed.unwrap_or(Err(timed_out))
     }
 
-    /// Like [`Group::recover`], but only if the group is stalled, and waits for the result.
-    #[doc(hidden)]
-    pub async fn recover_stalled(&self) -> Result<(), ManageError> {
-        if self.0.is_guarded {
-            return Err(ManageError::OwnerOnly);
-        }
-        let stalled = self.poll_status(|status| match obstacle(status) {
-            Some(ManageError::Stalled(_)) => Some(Ok(())),
-            Some(other) => Some(Err(other)),
-            None => status.leader.map(|_| Err(ManageError::NotStalled)),
-        });
-        stalled.await.unwrap_or(Err(ManageError::Offline))?;
-        if self.0.shared.is_non_voting_client(&self.0.local) {
-            return Err(ManageError::CannotVote);
-        }
-        self.recover();
-        let led = self.poll_status(|status| {
-            (status.leader.is_some() && status.stall.is_none()).then_some(Ok(()))
-        });
-        led.await.unwrap_or(Err(ManageError::Unknown))
-    }
-
-    /// Waits until this member is online. Fails if it cannot come online.
-    #[doc(hidden)]
-    pub async fn await_online(&self) -> Result<(), ManageError> {
-        let online = self.poll_status(|status| {
-            let is_online = self.0.shared.is_online();
-            obstacle(status).map(Err).or(is_online.then_some(Ok(())))
-        });
-        online.await.unwrap_or(Err(ManageError::Offline))
-    }
-
-    /// Waits until the stored state is loaded, then returns whether this node is a voter.
-    #[doc(hidden)]
-    pub async fn is_voter(&self) -> Result<bool, ManageError> {
-        let votes = self.poll_status(|status| {
-            let votes = status.voters().any(|voter| voter.peer == self.0.local);
-            (status.incarnation != 0).then_some(Ok(votes))
-        });
-        votes.await.unwrap_or(Err(ManageError::Offline))
-    }
-
     /// Polls the status until `decide` returns a result, or returns `None` on timeout. The timeout
     /// allows for finding the group, detecting a dead voter and electing a leader.
     async fn poll_status<T>(
@@ -203,6 +161,48 @@ impl<M: StateMachine> Group<M> {
             sleep(POLL_INTERVAL).await;
         }
         None
+    }
+}
+
+#[doc(hidden)]
+impl<M: StateMachine> Group<M> {
+    /// Like [`Group::recover`], but only if the group is stalled, and waits for the result.
+    pub async fn recover_stalled(&self) -> Result<(), ManageError> {
+        if self.0.is_guarded {
+            return Err(ManageError::OwnerOnly);
+        }
+        let stalled = self.poll_status(|status| match obstacle(status) {
+            Some(ManageError::Stalled(_)) => Some(Ok(())),
+            Some(other) => Some(Err(other)),
+            None => status.leader.map(|_| Err(ManageError::NotStalled)),
+        });
+        stalled.await.unwrap_or(Err(ManageError::Offline))?;
+        if self.0.shared.is_non_voting_client(&self.0.local) {
+            return Err(ManageError::CannotVote);
+        }
+        self.recover();
+        let led = self.poll_status(|status| {
+            (status.leader.is_some() && status.stall.is_none()).then_some(Ok(()))
+        });
+        led.await.unwrap_or(Err(ManageError::Unknown))
+    }
+
+    /// Waits until this member is online. Fails if it cannot come online.
+    pub async fn await_online(&self) -> Result<(), ManageError> {
+        let online = self.poll_status(|status| {
+            let is_online = self.0.shared.is_online();
+            obstacle(status).map(Err).or(is_online.then_some(Ok(())))
+        });
+        online.await.unwrap_or(Err(ManageError::Offline))
+    }
+
+    /// Waits until the stored state is loaded, then returns whether this node is a voter.
+    pub async fn is_voter(&self) -> Result<bool, ManageError> {
+        let votes = self.poll_status(|status| {
+            let votes = status.voters().any(|voter| voter.peer == self.0.local);
+            (status.incarnation != 0).then_some(Ok(votes))
+        });
+        votes.await.unwrap_or(Err(ManageError::Offline))
     }
 }
 

@@ -242,14 +242,6 @@ impl NetworkBuilder {
         self
     }
 
-    /// Implements `--open`. Unlike with [`open`](Self::open), a key in the environment still
-    /// applies.
-    #[doc(hidden)]
-    pub const fn open_by_option(mut self) -> Self {
-        self.admission.is_open_by_option = true;
-        self
-    }
-
     /// Admits the same nodes as the parent of a derived network, whatever the environment says.
     pub(super) fn inheriting(mut self, admission: Admission) -> Self {
         self.admission.inherited = Some(admission);
@@ -354,24 +346,6 @@ impl NetworkBuilder {
     /// and is not published in discovery. Default: the file name of the program.
     pub fn with_name(mut self, name: &str) -> Self {
         self.name = Some(name.to_owned());
-        self
-    }
-
-    /// Implements `mosaik server --backup-to`.
-    #[doc(hidden)]
-    pub fn with_offsite(
-        mut self,
-        offsite: tokio::sync::watch::Receiver<cluster::offsite::Offsite>,
-    ) -> Self {
-        self.keepers.offsite = Some(offsite);
-        self
-    }
-
-    /// Lets a keeper form its cluster at once, on a network whose name no other process can know
-    /// yet.
-    #[doc(hidden)]
-    pub const fn first_of_its_network(mut self) -> Self {
-        self.keepers.is_first = true;
         self
     }
 
@@ -682,5 +656,31 @@ impl NetworkBuilder {
         environment::check_runtime_dir()?;
         // Boxed to keep the caller's future small.
         Box::pin(Network::start(self.config()?)).await
+    }
+}
+
+#[doc(hidden)]
+impl NetworkBuilder {
+    /// Implements `--open`. Unlike with [`open`](Self::open), a key in the environment still
+    /// applies.
+    pub const fn open_by_option(mut self) -> Self {
+        self.admission.is_open_by_option = true;
+        self
+    }
+
+    /// Implements `mosaik server --backup-to`.
+    pub fn with_offsite(
+        mut self,
+        offsite: tokio::sync::watch::Receiver<cluster::offsite::Offsite>,
+    ) -> Self {
+        self.keepers.offsite = Some(offsite);
+        self
+    }
+
+    /// Lets a keeper form its cluster at once, on a network whose name no other process can know
+    /// yet.
+    pub const fn first_of_its_network(mut self) -> Self {
+        self.keepers.is_first = true;
+        self
     }
 }

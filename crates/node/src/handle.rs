@@ -312,19 +312,8 @@ impl Network {
         })
     }
 
-    #[doc(hidden)]
-    pub fn keeper(&self) -> Option<&Arc<Keeper>> {
-        self.running.as_ref()?.keeper.as_ref()
-    }
-
     pub(super) fn inherited(&self) -> &Inherited {
         &self.inherited
-    }
-
-    /// Returns the preset with which the node runs.
-    #[doc(hidden)]
-    pub fn preset(&self) -> mosaik_peers::transport::Preset {
-        self.inherited.preset
     }
 
     /// Returns whom this node admits.
@@ -374,63 +363,6 @@ impl Network {
         running.map_or_else(Report::default, |running| {
             inspect::report(&running.subsystems)
         })
-    }
-
-    /// Lets `source` add to every report, until the returned value is dropped. For `mosaik-bft`,
-    /// whose groups the library does not know.
-    #[doc(hidden)]
-    pub fn extend_reports(
-        &self,
-        source: impl Fn(&mut Report) + Send + Sync + 'static,
-    ) -> Arc<dyn Any + Send + Sync> {
-        struct Source<F>(F);
-
-        impl<F: Fn(&mut Report) + Send + Sync> Probe for Source<F> {
-            fn report(&self, report: &mut Report) {
-                self.0(report);
-            }
-        }
-
-        let source = Arc::new(Source(source));
-        self.discovery.links().probes().add(&source);
-        source
-    }
-
-    /// Returns a handle whose callers, topics and client handles have
-    /// the rights of a bearer token and of `tickets`, and none of this node's. Use nothing else of
-    /// it. It does not keep the node running.
-    #[doc(hidden)]
-    pub fn acting_for(
-        &self,
-        token: Option<&str>,
-        tickets: &[&str],
-    ) -> Result<Self, credentials::Error> {
-        let guest = Guest::new(token, tickets, self.network_id(), &self.local.id())?;
-        let functions = self.functions.acting_for(guest);
-        Ok(Self {
-            local: self.local.clone(),
-            discovery: self.discovery.clone(),
-            streams: self.streams.clone(),
-            locator: Arc::new(self.locator.calling_with(&functions)),
-            functions,
-            groups: self.groups.clone(),
-            channels: self.channels.clone(),
-            data_dir: None,
-            collections: OnceLock::new(),
-            topics: OnceLock::new(),
-            keepers: None,
-            set_aside: None,
-            inherited: Arc::clone(&self.inherited),
-            running: None,
-        })
-    }
-
-    /// Returns the holder of the token that this handle [acts for](Self::acting_for), or why the
-    /// token is no longer valid. Returns `None` if the node has no credentials.
-    #[doc(hidden)]
-    pub fn guest_holder(&self) -> Option<Result<Holder, String>> {
-        let guest = self.functions.guest()?;
-        Some(self.discovery.access()?.holder_of_guest(&guest.entry))
     }
 
     /// Replaces the [relay token](NetworkBuilder::with_relay_token). Connections are not
@@ -521,6 +453,72 @@ impl Network {
             // The network's runtime has shut down, which has ended its tasks.
             Err(_) => {}
         }
+    }
+}
+
+#[doc(hidden)]
+impl Network {
+    pub fn keeper(&self) -> Option<&Arc<Keeper>> {
+        self.running.as_ref()?.keeper.as_ref()
+    }
+
+    /// Returns the preset with which the node runs.
+    pub fn preset(&self) -> mosaik_peers::transport::Preset {
+        self.inherited.preset
+    }
+
+    /// Lets `source` add to every report, until the returned value is dropped. For `mosaik-bft`,
+    /// whose groups the library does not know.
+    pub fn extend_reports(
+        &self,
+        source: impl Fn(&mut Report) + Send + Sync + 'static,
+    ) -> Arc<dyn Any + Send + Sync> {
+        struct Source<F>(F);
+
+        impl<F: Fn(&mut Report) + Send + Sync> Probe for Source<F> {
+            fn report(&self, report: &mut Report) {
+                self.0(report);
+            }
+        }
+
+        let source = Arc::new(Source(source));
+        self.discovery.links().probes().add(&source);
+        source
+    }
+
+    /// Returns a handle whose callers, topics and client handles have
+    /// the rights of a bearer token and of `tickets`, and none of this node's. Use nothing else of
+    /// it. It does not keep the node running.
+    pub fn acting_for(
+        &self,
+        token: Option<&str>,
+        tickets: &[&str],
+    ) -> Result<Self, credentials::Error> {
+        let guest = Guest::new(token, tickets, self.network_id(), &self.local.id())?;
+        let functions = self.functions.acting_for(guest);
+        Ok(Self {
+            local: self.local.clone(),
+            discovery: self.discovery.clone(),
+            streams: self.streams.clone(),
+            locator: Arc::new(self.locator.calling_with(&functions)),
+            functions,
+            groups: self.groups.clone(),
+            channels: self.channels.clone(),
+            data_dir: None,
+            collections: OnceLock::new(),
+            topics: OnceLock::new(),
+            keepers: None,
+            set_aside: None,
+            inherited: Arc::clone(&self.inherited),
+            running: None,
+        })
+    }
+
+    /// Returns the holder of the token that this handle [acts for](Self::acting_for), or why the
+    /// token is no longer valid. Returns `None` if the node has no credentials.
+    pub fn guest_holder(&self) -> Option<Result<Holder, String>> {
+        let guest = self.functions.guest()?;
+        Some(self.discovery.access()?.holder_of_guest(&guest.entry))
     }
 }
 

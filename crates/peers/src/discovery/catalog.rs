@@ -25,17 +25,6 @@ pub struct Catalog {
 }
 
 impl Catalog {
-    #[doc(hidden)]
-    pub fn new(local: Arc<SignedPeerEntry>) -> Self {
-        Self {
-            local_id: *local.id(),
-            network_id: *local.network_id(),
-            local,
-            signed: Arc::default(),
-            unsigned: Arc::default(),
-        }
-    }
-
     /// The local peer's id.
     pub const fn local_id(&self) -> PeerId {
         self.local_id
@@ -106,17 +95,6 @@ impl Catalog {
         self.signed.len() + self.unsigned.len()
     }
 
-    /// Returns the remote peers that consume a stream, with their consumer counts. The count is
-    /// `None` if the peer consumes too many streams to list them, and so might consume this one.
-    #[doc(hidden)]
-    pub fn wanting(&self, stream: StreamId) -> impl Iterator<Item = (&PeerId, Option<u32>)> {
-        let peers = self.signed.iter();
-        peers.filter_map(move |(peer, entry)| match entry.consumers_of(&stream) {
-            Some(0) => None,
-            consumers => Some((peer, consumers)),
-        })
-    }
-
     /// All peers but the local one, each with its round-trip time.
     pub(crate) fn infos(
         &self,
@@ -163,9 +141,39 @@ impl Catalog {
         self.signed.contains_key(peer) && Arc::make_mut(&mut self.signed).remove(peer).is_some()
     }
 
+    pub(super) fn remove_unsigned(&mut self, peer: &PeerId) -> bool {
+        self.unsigned.contains_key(peer) && Arc::make_mut(&mut self.unsigned).remove(peer).is_some()
+    }
+
+    pub(super) fn clear_unsigned(&mut self) -> Vec<PeerId> {
+        std::mem::take(&mut self.unsigned).keys().copied().collect()
+    }
+}
+
+#[doc(hidden)]
+impl Catalog {
+    pub fn new(local: Arc<SignedPeerEntry>) -> Self {
+        Self {
+            local_id: *local.id(),
+            network_id: *local.network_id(),
+            local,
+            signed: Arc::default(),
+            unsigned: Arc::default(),
+        }
+    }
+
+    /// Returns the remote peers that consume a stream, with their consumer counts. The count is
+    /// `None` if the peer consumes too many streams to list them, and so might consume this one.
+    pub fn wanting(&self, stream: StreamId) -> impl Iterator<Item = (&PeerId, Option<u32>)> {
+        let peers = self.signed.iter();
+        peers.filter_map(move |(peer, entry)| match entry.consumers_of(&stream) {
+            Some(0) => None,
+            consumers => Some((peer, consumers)),
+        })
+    }
+
     /// Inserts an unsigned entry and returns whether the peer was already known. Returns `None`
     /// without inserting if a signed or newer entry exists.
-    #[doc(hidden)]
     pub fn put_unsigned(&mut self, entry: Arc<PeerEntry>) -> Option<bool> {
         let peer = *entry.id();
         if self.get_signed(&peer).is_some() {
@@ -178,14 +186,6 @@ impl Catalog {
         let was_there = before.is_some();
         Arc::make_mut(&mut self.unsigned).insert(peer, entry);
         Some(was_there)
-    }
-
-    pub(super) fn remove_unsigned(&mut self, peer: &PeerId) -> bool {
-        self.unsigned.contains_key(peer) && Arc::make_mut(&mut self.unsigned).remove(peer).is_some()
-    }
-
-    pub(super) fn clear_unsigned(&mut self) -> Vec<PeerId> {
-        std::mem::take(&mut self.unsigned).keys().copied().collect()
     }
 }
 

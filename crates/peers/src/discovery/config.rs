@@ -255,32 +255,31 @@ impl ConfigBuilder {
         self
     }
 
-    #[doc(hidden)]
-    pub fn dht(&self, data_dir: Option<PathBuf>) -> DhtAccess {
-        DhtAccess::new(self.2.clone(), data_dir)
-    }
-
-    #[doc(hidden)]
-    pub fn bootstrap_peers(&self) -> &[EndpointAddr] {
-        &self.0.bootstrap_peers
-    }
-
-    #[doc(hidden)]
-    pub fn private_dht(&self) -> &[String] {
-        &self.2.private_nodes
-    }
-
-    #[doc(hidden)]
-    pub fn validators(&self) -> &[Arc<dyn TicketValidator>] {
-        &self.1.0
-    }
-
     /// Validates the settings and returns the configuration.
     pub fn build(self) -> Result<Config, ConfigBuilderError> {
         self.2
             .validate()
             .map_err(ConfigBuilderError::ValidationError)?;
         self.0.into_config()
+    }
+}
+
+#[doc(hidden)]
+impl ConfigBuilder {
+    pub fn dht(&self, data_dir: Option<PathBuf>) -> DhtAccess {
+        DhtAccess::new(self.2.clone(), data_dir)
+    }
+
+    pub fn bootstrap_peers(&self) -> &[EndpointAddr] {
+        &self.0.bootstrap_peers
+    }
+
+    pub fn private_dht(&self) -> &[String] {
+        &self.2.private_nodes
+    }
+
+    pub fn validators(&self) -> &[Arc<dyn TicketValidator>] {
+        &self.1.0
     }
 }
 

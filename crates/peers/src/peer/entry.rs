@@ -92,30 +92,6 @@ fn tickets_from_list<'de, D: Deserializer<'de>>(
 }
 
 impl PeerEntry {
-    #[doc(hidden)]
-    pub fn starting_now(network_id: NetworkId, address: EndpointAddr) -> Self {
-        let protocol_version = Version::parse(env!("CARGO_PKG_VERSION"))
-            .expect("the package version is a semantic version");
-        Self {
-            network_id,
-            protocol_version,
-            address,
-            version: PeerEntryVersion::starting_now(),
-            tags: BTreeSet::new(),
-            streams: BTreeSet::new(),
-            functions: BTreeSet::new(),
-            groups: BTreeSet::new(),
-            tickets: BTreeMap::new(),
-            consumed: Consumed::default(),
-            stream_names: Names::default(),
-            memberships: Memberships::default(),
-            observed: Observed::default(),
-            life: Life::begin(),
-            other_life: None,
-            times: None,
-        }
-    }
-
     /// The id of the peer that this entry describes.
     pub const fn id(&self) -> &PeerId {
         &self.address.id
@@ -154,18 +130,6 @@ impl PeerEntry {
     /// The name of a stream, if the peer published the text from which the stream's id was derived.
     pub fn stream_name(&self, stream: &StreamId) -> Option<&str> {
         self.stream_names.of(stream)
-    }
-
-    /// Returns all names that the peer published, including the descriptions of its collections.
-    #[doc(hidden)]
-    pub fn stream_names(&self) -> impl Iterator<Item = &str> {
-        self.stream_names.iter()
-    }
-
-    /// Returns the stream's consumer count, or `None` if the peer has too many streams to list.
-    #[doc(hidden)]
-    pub fn consumers_of(&self, stream: &StreamId) -> Option<u32> {
-        self.consumed.consumers_of(stream)
     }
 
     /// Returns a topic for each of the peer's streams, functions, groups and tags. In a large
@@ -304,31 +268,6 @@ impl PeerEntry {
     pub(crate) fn consuming(mut self, consumed: Consumed) -> Self {
         let changed = self.consumed != consumed;
         self.consumed = consumed;
-        self.changed_if(changed)
-    }
-
-    #[doc(hidden)]
-    pub fn memberships(&self) -> impl Iterator<Item = &Membership> {
-        self.memberships.of(&self.groups)
-    }
-
-    /// Adds a summary of a joined group's configuration, so that peers can diagnose mismatches.
-    #[must_use]
-    #[doc(hidden)]
-    pub fn describing_group(mut self, membership: Membership) -> Self {
-        let changed = self.memberships.add(membership, &self.groups);
-        self.changed_if(changed)
-    }
-
-    #[doc(hidden)]
-    pub fn observes(&self, group: &GroupId) -> bool {
-        self.observed.contains(group)
-    }
-
-    #[must_use]
-    #[doc(hidden)]
-    pub fn observing(mut self, group: &GroupId, observes: bool) -> Self {
-        let changed = self.observed.set(group, observes);
         self.changed_if(changed)
     }
 
@@ -487,6 +426,63 @@ impl PeerEntry {
         };
         self.times = (times != derived).then_some(times);
         self
+    }
+}
+
+#[doc(hidden)]
+impl PeerEntry {
+    pub fn starting_now(network_id: NetworkId, address: EndpointAddr) -> Self {
+        let protocol_version = Version::parse(env!("CARGO_PKG_VERSION"))
+            .expect("the package version is a semantic version");
+        Self {
+            network_id,
+            protocol_version,
+            address,
+            version: PeerEntryVersion::starting_now(),
+            tags: BTreeSet::new(),
+            streams: BTreeSet::new(),
+            functions: BTreeSet::new(),
+            groups: BTreeSet::new(),
+            tickets: BTreeMap::new(),
+            consumed: Consumed::default(),
+            stream_names: Names::default(),
+            memberships: Memberships::default(),
+            observed: Observed::default(),
+            life: Life::begin(),
+            other_life: None,
+            times: None,
+        }
+    }
+
+    /// Returns all names that the peer published, including the descriptions of its collections.
+    pub fn stream_names(&self) -> impl Iterator<Item = &str> {
+        self.stream_names.iter()
+    }
+
+    /// Returns the stream's consumer count, or `None` if the peer has too many streams to list.
+    pub fn consumers_of(&self, stream: &StreamId) -> Option<u32> {
+        self.consumed.consumers_of(stream)
+    }
+
+    pub fn memberships(&self) -> impl Iterator<Item = &Membership> {
+        self.memberships.of(&self.groups)
+    }
+
+    /// Adds a summary of a joined group's configuration, so that peers can diagnose mismatches.
+    #[must_use]
+    pub fn describing_group(mut self, membership: Membership) -> Self {
+        let changed = self.memberships.add(membership, &self.groups);
+        self.changed_if(changed)
+    }
+
+    pub fn observes(&self, group: &GroupId) -> bool {
+        self.observed.contains(group)
+    }
+
+    #[must_use]
+    pub fn observing(mut self, group: &GroupId, observes: bool) -> Self {
+        let changed = self.observed.set(group, observes);
+        self.changed_if(changed)
     }
 }
 

@@ -22,32 +22,11 @@ enum Held {
 }
 
 impl PeerInfo {
-    #[doc(hidden)]
-    pub const fn signed(entry: Arc<SignedPeerEntry>, rtt: Option<Duration>) -> Self {
-        Self {
-            entry: Held::Signed(entry),
-            rtt,
-        }
-    }
-
-    #[doc(hidden)]
-    pub const fn unsigned(entry: Arc<PeerEntry>, rtt: Option<Duration>) -> Self {
-        Self {
-            entry: Held::Unsigned(entry),
-            rtt,
-        }
-    }
-
     pub(crate) const fn guest(entry: Arc<PeerEntry>) -> Self {
         Self {
             entry: Held::Guest(entry),
             rtt: None,
         }
-    }
-
-    #[doc(hidden)]
-    pub const fn is_guest(&self) -> bool {
-        matches!(self.entry, Held::Guest(_))
     }
 
     /// The smoothed round-trip time. `None` until the peer has been measured.
@@ -60,8 +39,36 @@ impl PeerInfo {
         self.rtt.is_some_and(|rtt| rtt < threshold)
     }
 
+    /// Returns only the entry.
+    pub fn into_entry(self) -> PeerEntry {
+        match self.entry {
+            Held::Signed(entry) => Arc::unwrap_or_clone(entry).into_unsigned(),
+            Held::Unsigned(entry) | Held::Guest(entry) => Arc::unwrap_or_clone(entry),
+        }
+    }
+}
+
+#[doc(hidden)]
+impl PeerInfo {
+    pub const fn signed(entry: Arc<SignedPeerEntry>, rtt: Option<Duration>) -> Self {
+        Self {
+            entry: Held::Signed(entry),
+            rtt,
+        }
+    }
+
+    pub const fn unsigned(entry: Arc<PeerEntry>, rtt: Option<Duration>) -> Self {
+        Self {
+            entry: Held::Unsigned(entry),
+            rtt,
+        }
+    }
+
+    pub const fn is_guest(&self) -> bool {
+        matches!(self.entry, Held::Guest(_))
+    }
+
     #[must_use]
-    #[doc(hidden)]
     pub fn with_rtt(&self, rtt: Duration) -> Self {
         Self {
             entry: self.entry.clone(),
@@ -69,19 +76,10 @@ impl PeerInfo {
         }
     }
 
-    #[doc(hidden)]
     pub fn as_signed(&self) -> Option<&Arc<SignedPeerEntry>> {
         match &self.entry {
             Held::Signed(entry) => Some(entry),
             Held::Unsigned(_) | Held::Guest(_) => None,
-        }
-    }
-
-    /// Returns only the entry.
-    pub fn into_entry(self) -> PeerEntry {
-        match self.entry {
-            Held::Signed(entry) => Arc::unwrap_or_clone(entry).into_unsigned(),
-            Held::Unsigned(entry) | Held::Guest(entry) => Arc::unwrap_or_clone(entry),
         }
     }
 }

@@ -21,22 +21,6 @@ pub struct Denial {
 }
 
 impl Denial {
-    pub(super) const MISSING: Self =
-        Self::fixed("missing", "the peer has no ticket of the required class");
-    #[doc(hidden)]
-    pub const EXPIRED: Self = Self::fixed("expired", "the peer's ticket has expired");
-    /// The peer's manifest is outdated. This holds briefly for every member of a zone after an
-    /// eviction.
-    #[doc(hidden)]
-    pub const OUTDATED: Self = Self::fixed(
-        "manifest_outdated",
-        "the peer does not use the zone's newest manifest",
-    );
-    /// The validator is fetching what it needs. A [`Policy`](super::Policy) retries instead of
-    /// refusing the peer, so a validator may return this for a few seconds only.
-    #[doc(hidden)]
-    pub const UNDECIDED: Self = Self::fixed("undecided", "the ticket cannot be verified yet");
-
     /// Creates a denial from a one-word metric label and an explanation for operators. A long
     /// explanation is truncated, since it may contain text from the peer.
     pub fn new(label: &'static str, why: impl Into<Cow<'static, str>>) -> Self {
@@ -55,7 +39,28 @@ impl Denial {
         Self { label, why }
     }
 
-    #[doc(hidden)]
+    /// Returns the label under which metrics count this denial.
+    pub const fn label(&self) -> &'static str {
+        self.label
+    }
+}
+
+#[doc(hidden)]
+impl Denial {
+    pub(super) const MISSING: Self =
+        Self::fixed("missing", "the peer has no ticket of the required class");
+    pub const EXPIRED: Self = Self::fixed("expired", "the peer's ticket has expired");
+
+    /// The peer's manifest is outdated. This holds briefly for every member of a zone after an
+    /// eviction.
+    pub const OUTDATED: Self = Self::fixed(
+        "manifest_outdated",
+        "the peer does not use the zone's newest manifest",
+    );
+    /// The validator is fetching what it needs. A [`Policy`](super::Policy) retries instead of
+    /// refusing the peer, so a validator may return this for a few seconds only.
+    pub const UNDECIDED: Self = Self::fixed("undecided", "the ticket cannot be verified yet");
+
     pub const fn fixed(label: &'static str, why: &'static str) -> Self {
         Self {
             label,
@@ -63,12 +68,6 @@ impl Denial {
         }
     }
 
-    /// Returns the label under which metrics count this denial.
-    pub const fn label(&self) -> &'static str {
-        self.label
-    }
-
-    #[doc(hidden)]
     pub fn cause(&self) -> Cause {
         if self.label == Self::EXPIRED.label {
             Cause::Expired

@@ -45,29 +45,6 @@ impl Preset {
         Self::default_for(Audience::ThisUser)
     }
 
-    /// The preset named by the environment variable `MOSAIK_PRESET`, or else the default for `audience`.
-    #[doc(hidden)]
-    pub fn default_for(audience: Audience) -> Result<Self, UnknownPreset> {
-        match (crate::util::variables::text(Self::ENV), audience) {
-            (Some(name), _) => name.parse(),
-            (_, Audience::ThisUser) => Ok(Self::Local),
-            (_, Audience::TicketHolders) => Ok(Self::Lan),
-            (_, Audience::KeyHolders | Audience::Everybody) => Ok(Self::Internet),
-        }
-    }
-
-    /// Whether sockets are bound to loopback only, unless addresses are given.
-    #[doc(hidden)]
-    pub const fn is_loopback(self) -> bool {
-        matches!(self, Self::Isolated | Self::Local)
-    }
-
-    /// Whether processes of one machine find each other through the rendezvous directory.
-    #[doc(hidden)]
-    pub const fn has_rendezvous(self) -> bool {
-        matches!(self, Self::Local | Self::Lan | Self::Internet)
-    }
-
     /// Whether nodes of one local network find each other by multicast DNS.
     pub(crate) const fn has_mdns(self) -> bool {
         matches!(self, Self::Lan | Self::Internet)
@@ -81,6 +58,29 @@ impl Preset {
     /// Whether nodes find each other in the public DHT.
     pub(crate) const fn has_dht(self) -> bool {
         matches!(self, Self::Internet)
+    }
+}
+
+#[doc(hidden)]
+impl Preset {
+    /// The preset named by the environment variable `MOSAIK_PRESET`, or else the default for `audience`.
+    pub fn default_for(audience: Audience) -> Result<Self, UnknownPreset> {
+        match (crate::util::variables::text(Self::ENV), audience) {
+            (Some(name), _) => name.parse(),
+            (_, Audience::ThisUser) => Ok(Self::Local),
+            (_, Audience::TicketHolders) => Ok(Self::Lan),
+            (_, Audience::KeyHolders | Audience::Everybody) => Ok(Self::Internet),
+        }
+    }
+
+    /// Whether sockets are bound to loopback only, unless addresses are given.
+    pub const fn is_loopback(self) -> bool {
+        matches!(self, Self::Isolated | Self::Local)
+    }
+
+    /// Whether processes of one machine find each other through the rendezvous directory.
+    pub const fn has_rendezvous(self) -> bool {
+        matches!(self, Self::Local | Self::Lan | Self::Internet)
     }
 }
 

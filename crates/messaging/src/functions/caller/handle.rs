@@ -120,11 +120,25 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
             .collect())
     }
 
+    /// Prepares a call with custom options. Await it, or use [`Call::stream`].
+    pub fn request(&self, req: Req) -> Call<'_, Req, Res, E> {
+        Call {
+            caller: self,
+            request: req,
+            timeout: self.pool.settings.config.call_timeout,
+            inherited: Inherited::here(),
+            key: None,
+            preference: None,
+        }
+    }
+}
+
+#[doc(hidden)]
+impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
     /// Calls the handler on `peer`, without waiting for it to appear. A refusal is not retried.
     ///
     /// The library's own calls go through here. They inherit no deadline, because a handler may
     /// outlive its own.
-    #[doc(hidden)]
     pub async fn call_peer(&self, peer: &PeerId, req: Req) -> Result<Res, CallError<E>> {
         let encoded_call = self.request(req).independent().encode(false)?;
         let candidate = self.pool.candidates.borrow().get(peer).cloned();
@@ -133,7 +147,6 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
     }
 
     /// Like [`Caller::call_peer`], for a stream.
-    #[doc(hidden)]
     pub async fn stream_peer(
         &self,
         peer: &PeerId,
@@ -147,21 +160,8 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         Ok(Answers::new(answered, timeout))
     }
 
-    #[doc(hidden)]
     pub fn candidates(&self) -> watch::Receiver<Arc<CandidatesMap>> {
         self.pool.candidates.subscribe()
-    }
-
-    /// Prepares a call with custom options. Await it, or use [`Call::stream`].
-    pub fn request(&self, req: Req) -> Call<'_, Req, Res, E> {
-        Call {
-            caller: self,
-            request: req,
-            timeout: self.pool.settings.config.call_timeout,
-            inherited: Inherited::here(),
-            key: None,
-            preference: None,
-        }
     }
 }
 

@@ -142,27 +142,6 @@ impl<'s, D: Datum> Builder<'s, D> {
         self
     }
 
-    /// Makes the consumer stop at the gaps of lossy producers too.
-    #[doc(hidden)]
-    pub const fn stop_at_all_gaps(mut self) -> Self {
-        self.config.stop_at = StopAt::Any;
-        self
-    }
-
-    /// Makes the consumer only report gaps, so that no producer can end it.
-    #[doc(hidden)]
-    pub const fn stop_at_no_gaps(mut self) -> Self {
-        self.config.stop_at = StopAt::Nothing;
-        self
-    }
-
-    /// Sets the name that grants use.
-    #[doc(hidden)]
-    pub fn granted_as(mut self, name: String) -> Self {
-        self.terms.name = Some(name);
-        self
-    }
-
     /// Subscribes only to producers that meet this predicate and all that were added before. It is
     /// evaluated again when a producer's discovery entry or round-trip time changes.
     ///
@@ -279,6 +258,27 @@ impl<'s, D: Datum> Builder<'s, D> {
             waiting::among_streams_of_its_type(discovery, stream);
         }
         Consumer::new(shared, queue, when, coordinator)
+    }
+}
+
+#[doc(hidden)]
+impl<D: Datum> Builder<'_, D> {
+    /// Makes the consumer stop at the gaps of lossy producers too.
+    pub const fn stop_at_all_gaps(mut self) -> Self {
+        self.config.stop_at = StopAt::Any;
+        self
+    }
+
+    /// Makes the consumer only report gaps, so that no producer can end it.
+    pub const fn stop_at_no_gaps(mut self) -> Self {
+        self.config.stop_at = StopAt::Nothing;
+        self
+    }
+
+    /// Sets the name that grants use.
+    pub fn granted_as(mut self, name: String) -> Self {
+        self.terms.name = Some(name);
+        self
     }
 }
 
