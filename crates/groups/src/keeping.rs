@@ -224,7 +224,7 @@ impl Shared {
     /// Describes the group's topics, if it has any. Locks `status`.
     pub fn topic_summaries(&self) -> Vec<TopicSummary> {
         let topics = self.topics.get();
-        topics.map_or_else(Vec::new, |topics| topics.summaries(self))
+        topics.map_or_default(|topics| topics.summaries(self))
     }
 
     /// Names one of the group's topics of which this member may lack items.

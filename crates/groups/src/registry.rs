@@ -13,9 +13,7 @@ use {
         driver::{
             Action, Command, Driver, Inbox, Io, Slot,
             membership::admission::Admission,
-            random,
             setup::{Join, Shared, SharedGuard},
-            wall_clock,
             warden::Warden,
         },
         error::Halted,
@@ -42,7 +40,7 @@ use {
     mosaik_peers::{
         discovery::{Discovery, StartOrder, waiting},
         transport::links::Links,
-        util::{GroupId, PeerId, impl_debug, label},
+        util::{GroupId, PeerId, impl_debug, inspection::unix_millis, label, random_u64},
     },
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_protocol::consensus::{self, GroupKeyId, PeerKey},
@@ -84,8 +82,8 @@ fn core_config<M: StateMachine>(
     let mut core = consensus::Config::new(
         GroupKeyId(*config.group_id().as_bytes()),
         PeerKey(*local.as_bytes()),
-        wall_clock().0,
-        random(),
+        unix_millis(),
+        random_u64(),
     );
     config.consensus().configure(&mut core);
     core.quiesce &= config.may_go_quiet;

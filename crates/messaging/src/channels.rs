@@ -332,8 +332,4 @@ impl Receiver {
 
 impl_debug! { Channels {} }
 
-impl core::fmt::Debug for Listener {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.debug_tuple("Listener").field(&self.id).finish()
-    }
-}
+impl_debug! { Listener(.id) }

@@ -16,7 +16,7 @@ use {
     mosaik_peers::{
         discovery::{Discovery, Presence},
         transport::links::Links,
-        util::{Backoff, PeerId},
+        util::{Backoff, PeerId, inspection::unix_millis, random_u64},
     },
     mosaik_primitives::{
         Digest,
@@ -24,7 +24,7 @@ use {
     },
     mosaik_protocol::consensus::{Outputs, PeerKey, ProcessId},
     mosaik_storage::Shortage,
-    std::{collections::HashSet, sync::Arc, time::SystemTime},
+    std::{collections::HashSet, sync::Arc},
 };
 
 const MAX_ROUND: Duration = Duration::from_millis(50);
@@ -122,9 +122,9 @@ impl Io {
         if let Some((process, _)) = &self.presence {
             return *process;
         }
-        let process = ProcessId::MIN | random();
+        let process = ProcessId::MIN | random_u64();
         self.presence = Some((process, Presence::announce(process)));
-        if random().is_multiple_of(SWEEP_EVERY) {
+        if random_u64().is_multiple_of(SWEEP_EVERY) {
             self.spawn_blocking(Presence::sweep);
         }
         process
@@ -207,20 +207,8 @@ impl Io {
     }
 }
 
-pub(crate) fn wall_clock() -> UnixMillis {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    UnixMillis(since.map_or(0, |since| since.as_millis() as u64))
-}
-
 fn wall_clock_at(past: tokio::time::Instant) -> UnixMillis {
-    let UnixMillis(wall) = wall_clock();
-    UnixMillis(wall.saturating_sub(past.elapsed().as_millis() as u64))
-}
-
-pub(crate) fn random() -> u64 {
-    let mut bytes = [0; 8];
-    bytes.copy_from_slice(&Digest::random().as_bytes()[..8]);
-    u64::from_le_bytes(bytes)
+    UnixMillis(unix_millis().saturating_sub(past.elapsed().as_millis() as u64))
 }
 
 pub(crate) fn peer_key(peer: &PeerId) -> PeerKey {
@@ -232,7 +220,7 @@ pub(super) fn backoff(failures: u32) -> Duration {
     const INITIAL_DELAY: Duration = Duration::from_millis(100);
     const MAX_DELAY: Duration = Duration::from_secs(15);
     let wait = Backoff::new(INITIAL_DELAY, MAX_DELAY).after(failures.saturating_sub(1));
-    let random = (random() % 256) as u32;
+    let random = (random_u64() % 256) as u32;
     wait.saturating_sub(wait * random / 1_024)
 }
 
@@ -244,8 +232,8 @@ mod tests {
     async fn the_wall_time_of_a_round_leaves_out_how_long_the_round_has_taken() {
         let began = tokio::time::Instant::now();
         tokio::time::advance(Duration::from_mins(1)).await;
-        let (before, at, after) = (wall_clock(), wall_clock_at(began), wall_clock());
-        assert!((before.0..=after.0).contains(&(at.0 + 60_000)));
+        let (before, at, after) = (unix_millis(), wall_clock_at(began), unix_millis());
+        assert!((before..=after).contains(&(at.0 + 60_000)));
     }
 
     #[test]

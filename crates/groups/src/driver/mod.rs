@@ -37,7 +37,7 @@ pub(super) mod warden;
 
 pub(super) use {
     inbox::{Action, Command, ErasedQuery, Inbox, InboxError, Propose, Reply, Settled, Slot},
-    io::{Io, peer_key, random, wall_clock},
+    io::{Io, peer_key},
     leaving::HAND_OVER_WINDOWS,
     run::Driver,
 };

@@ -115,7 +115,7 @@ impl Names {
         let guesses = naming
             .earlier_kinds
             .filter(|_| has_unnamed)
-            .map_or_else(Vec::new, |guess| guess(config.kind()));
+            .map_or_default(|guess| guess(config.kind()));
         let guessed = guesses
             .iter()
             .map(|kind| (config.id_as(kind), format!("as a {kind}")));

@@ -16,7 +16,10 @@ use {
         parts::Kind,
     },
     core::{num::NonZero, task::Context, time::Duration},
-    mosaik_peers::{primitives::encoding::deserialize, util::PeerId},
+    mosaik_peers::{
+        primitives::encoding::deserialize,
+        util::{PeerId, push_bounded},
+    },
     mosaik_primitives::{Digest, codec},
     serde::{Deserialize, Serialize},
     std::{
@@ -51,10 +54,7 @@ struct Recent(VecDeque<Statement>);
 
 impl Recent {
     fn add(&mut self, statement: Statement) {
-        if self.0.len() == MAX_DIGESTS {
-            self.0.pop_front();
-        }
-        self.0.push_back(statement);
+        push_bounded(&mut self.0, statement, MAX_DIGESTS);
     }
 
     fn find(&self, at: Checkpoint) -> Option<Statement> {

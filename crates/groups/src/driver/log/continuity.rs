@@ -4,7 +4,7 @@ use {
     crate::{
         driver::{
             inbox::Command,
-            io::{Io, peer_key, wall_clock},
+            io::{Io, peer_key},
             member::Member,
         },
         error::Halted,
@@ -14,7 +14,7 @@ use {
     },
     mosaik_peers::{
         discovery::Obstacle,
-        util::{PeerId, texts},
+        util::{PeerId, inspection::unix_millis, texts},
     },
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::{self, Input, Lineage},
@@ -206,7 +206,7 @@ impl Member {
             Arc::clone(&io.inbox),
         );
         io.spawn_blocking(move || {
-            let name = format!("{}-{slot}", wall_clock().0);
+            let name = format!("{}-{slot}", unix_millis());
             let to = store.directory().join("set-aside").join(name);
             let copied = store.back_up_with(
                 &to,

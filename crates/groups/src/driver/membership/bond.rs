@@ -11,7 +11,7 @@ use {
         bond::{BondControl, BondState},
         driver::{
             inbox::{Action, Command, Inbox, Slot},
-            io::{Io, backoff, peer_key, random},
+            io::{Io, backoff, peer_key},
             member::Member,
             timers::Timer,
         },
@@ -29,7 +29,7 @@ use {
             close::{self, ProtocolViolation, UnexpectedClose, groups as reasons},
             links::Links,
         },
-        util::PeerId,
+        util::{PeerId, random_u64},
     },
     mosaik_primitives::{Digest, time::Instant},
     mosaik_protocol::consensus::{Input, PeerKey},
@@ -194,7 +194,7 @@ impl Member {
         if !bond.handshake.has_sent_hello() {
             bond.evidence.offered = io.discovery.ticket_version();
         }
-        let (nonce, heard) = bond.handshake.next_hello(random());
+        let (nonce, heard) = bond.handshake.next_hello(random_u64());
         let hello = Frame::Hello(Hello {
             group: id,
             slot: self.slot,

@@ -191,7 +191,7 @@ impl Peers {
     /// Returns those of the `given` groups that use `peer`.
     pub(crate) fn slots_among(&self, peer: &PeerId, given: &BTreeSet<Slot>) -> Vec<Slot> {
         let own = self.table.get(peer).map(|peer| &peer.slots);
-        own.map_or_else(Vec::new, |own| own.intersection(given).copied().collect())
+        own.map_or_default(|own| own.intersection(given).copied().collect())
     }
 
     /// Records that the group in `slot` uses `peer`, and opens a stream to the peer if needed.

@@ -3,7 +3,10 @@
 //! A fixed number would either leave a long link idle, or fill the sender's queue on a slow one.
 //! The window therefore follows the rate at which parts arrive, and the time that a request takes.
 
-use {core::time::Duration, std::collections::VecDeque, tokio::time::Instant};
+use {
+    core::time::Duration, mosaik_peers::util::push_bounded, std::collections::VecDeque,
+    tokio::time::Instant,
+};
 
 /// The initial and the smallest window (2 MiB).
 pub(super) const MIN_PARTS: usize = 8;
@@ -25,10 +28,7 @@ impl Window {
     pub(super) fn arrived(&mut self, asked: Instant, now: Instant) {
         let took = now.duration_since(asked);
         self.fastest_reply = Some(self.fastest_reply.map_or(took, |fastest| fastest.min(took)));
-        if self.arrivals.len() == MAX_PARTS - MIN_PARTS {
-            self.arrivals.pop_front();
-        }
-        self.arrivals.push_back(now);
+        push_bounded(&mut self.arrivals, now, MAX_PARTS - MIN_PARTS);
     }
 
     pub(super) fn parts(&self, now: Instant) -> usize {

@@ -373,10 +373,8 @@ impl Fanout {
         {
             chunk.pending -= 1;
         }
-        while self.ring.front().is_some_and(|chunk| chunk.pending == 0) {
-            if let Some(chunk) = self.ring.pop_front() {
-                self.ring_bytes -= chunk.bytes.len();
-            }
+        while let Some(chunk) = self.ring.pop_front_if(|chunk| chunk.pending == 0) {
+            self.ring_bytes -= chunk.bytes.len();
         }
     }
 

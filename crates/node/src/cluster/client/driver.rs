@@ -2,7 +2,7 @@
 
 use {
     core::time::Duration,
-    mosaik_peers::util::PeerId,
+    mosaik_peers::util::{PeerId, prefix},
     mosaik_primitives::Digest,
     mosaik_state::request::{Client, Input, ObjectError, Refusal, Repeat, Session, Step, Timeouts},
     tokio::time::{self, Instant},
@@ -36,8 +36,7 @@ pub trait Route: Send {
 
 /// Returns a session with a random id.
 pub fn new_session() -> Session {
-    let id = *Digest::random().as_bytes().first_chunk().expect("32 bytes");
-    Session::new(u128::from_le_bytes(id))
+    Session::new(u128::from_le_bytes(prefix(&Digest::random())))
 }
 
 /// Attempts a request until it has an answer or a final refusal, or its time is up.

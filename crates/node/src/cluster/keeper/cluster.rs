@@ -3,7 +3,7 @@
 use {
     super::{Keeper, Refusal, RoleError, registry::Command},
     core::{fmt, str::FromStr, sync::atomic::Ordering},
-    mosaik_peers::util::GroupId,
+    mosaik_peers::util::{GroupId, prefix},
     mosaik_primitives::Digest,
     mosaik_state::cluster::{
         Distrust, Epoch, Fate, Generation, Identity, Stamp, registry::Standing, roster::Amendment,
@@ -42,7 +42,7 @@ impl FromStr for ClusterId {
 }
 
 fn start_of(lineage: &Digest) -> u64 {
-    u64::from_be_bytes(*lineage.as_bytes().first_chunk().expect("32 bytes"))
+    u64::from_be_bytes(prefix(lineage))
 }
 
 impl Keeper {

@@ -6,7 +6,6 @@ use {
         conflicts::ClusterConflicts,
         holding::Holdings,
         kept_of,
-        objects::wall_clock,
         planning::Planning,
         registry::{Command, Registry, State},
         wire::MAX_BATCH,
@@ -26,7 +25,10 @@ use {
     mosaik_peers::{
         peer::PeerInfo,
         tickets::{Policy, TicketValidator},
-        util::{GroupId, impl_debug, inspection::node},
+        util::{
+            GroupId, impl_debug,
+            inspection::{node, unix_millis},
+        },
     },
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::{Founding, Seating},
@@ -151,7 +153,7 @@ impl Keeper {
             changed: watch::Sender::new(()),
             signals,
             touched: Mutex::default(),
-            started_at: wall_clock(),
+            started_at: unix_millis(),
             readiness: Mutex::default(),
             liveness: Mutex::default(),
             ready_at: Mutex::default(),

@@ -10,7 +10,7 @@ use {
     },
     mosaik_peers::{
         peer::PeerInfo,
-        util::{GroupId, inspection::millis},
+        util::{GroupId, inspection::unix_millis},
     },
     mosaik_state::cluster::{Fate, Generation, registry::Standing},
     std::sync::Arc,
@@ -26,10 +26,6 @@ const EVICT_AFTER_MS: u64 = 5 * LAST_USE_PRECISION_MS;
 /// opens.
 const MIN_OPENING_PAUSE: Duration = Duration::from_millis(30);
 const MAX_OPENING_PAUSE: Duration = Duration::from_secs(2);
-
-pub(super) fn wall_clock() -> u64 {
-    std::time::UNIX_EPOCH.elapsed().map_or(0, millis)
-}
 
 impl Keeper {
     /// Derives a group's policy from the registry's state.
@@ -117,7 +113,7 @@ impl Keeper {
         let object = self.state.borrow().directory.objects.get(group).copied();
         if object.is_some_and(|object| {
             (!is_idle || object.standing == Standing::Unwritten)
-                && object.used_at + LAST_USE_PRECISION_MS < wall_clock()
+                && object.used_at + LAST_USE_PRECISION_MS < unix_millis()
         }) {
             self.touched.lock().insert(*group);
         }
@@ -132,7 +128,7 @@ impl Keeper {
         if !evicts || !self.registry.is_leader() {
             return Ok(());
         }
-        let (now, mut idle) = (wall_clock(), Vec::new());
+        let (now, mut idle) = (unix_millis(), Vec::new());
         for (id, object) in &self.state.borrow().directory.objects {
             if object.standing == Standing::Unwritten
                 && object.used_at.max(self.started_at) + EVICT_AFTER_MS < now

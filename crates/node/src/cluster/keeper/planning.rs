@@ -5,7 +5,6 @@ use {
     super::{
         Keeper, Refusal, Role, Settings,
         holding::Question,
-        objects::wall_clock,
         plan::Outlook,
         registry::{Command, State},
         survey::Survey,
@@ -19,7 +18,7 @@ use {
     mosaik_groups::naming::SURVEY,
     mosaik_peers::util::{
         GroupId,
-        inspection::{millis, node, plan::PlanState},
+        inspection::{millis, node, plan::PlanState, unix_millis},
     },
     mosaik_primitives::Digest,
     mosaik_state::cluster::{
@@ -109,7 +108,7 @@ impl Keeper {
     }
 
     pub fn is_paused(&self) -> bool {
-        self.state.borrow().roster.paused_until > wall_clock()
+        self.state.borrow().roster.paused_until > unix_millis()
     }
 
     pub(super) async fn declare_role(&self) -> Result<(), Refusal> {
@@ -307,7 +306,7 @@ impl Keeper {
             voters: &voters,
             has_leader,
             reports,
-            now: wall_clock(),
+            now: unix_millis(),
             replace_after: self.planning.replace_after,
         };
         look(&view, &state)

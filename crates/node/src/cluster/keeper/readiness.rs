@@ -4,7 +4,7 @@
 mod tests;
 
 use {
-    super::{Keeper, objects::wall_clock},
+    super::Keeper,
     core::{convert::Infallible, sync::atomic::Ordering::Relaxed, time::Duration},
     mosaik_groups::{
         Overview,
@@ -12,7 +12,7 @@ use {
     },
     mosaik_peers::util::{
         GroupId,
-        inspection::{node, problem_kind},
+        inspection::{node, problem_kind, unix_millis},
     },
     mosaik_primitives::ShortFmtExt,
     mosaik_state::cluster::planner::Record,
@@ -56,11 +56,7 @@ impl Keeper {
             *self.ready_at.lock() = Some(Instant::now());
             return Ok(());
         };
-        if self.is_in_election_grace() {
-            Ok(())
-        } else {
-            Err(place + &why)
-        }
+        self.is_in_election_grace().ok_or_else(|| place + &why)
     }
 
     /// Returns whether the server stays ready for now, because it may only be waiting for the
@@ -191,7 +187,7 @@ impl Keeper {
     }
 
     pub fn record(&self, state: &super::registry::State, group: &GroupId) -> Record {
-        Record::of(state, group, self.started_at, wall_clock())
+        Record::of(state, group, self.started_at, unix_millis())
     }
 
     /// Returns whether an adopted group still waits for the client that has its data.

@@ -5,12 +5,10 @@
 //! which could otherwise regain its vote, and confirm again. Only then is the copy erased.
 
 use {
-    super::{
-        INTERVAL, Keeper, erasing::remove_group, holding::Question, kept_of, objects::wall_clock,
-    },
+    super::{INTERVAL, Keeper, erasing::remove_group, holding::Question, kept_of},
     core::time::Duration,
     mosaik_groups::{Overview, keeping::HeldTopics, sweep::Scope},
-    mosaik_peers::util::{GroupId, remove_directory},
+    mosaik_peers::util::{GroupId, inspection::unix_millis, remove_directory},
     mosaik_primitives::Digest,
     mosaik_state::cluster::planner::Holding,
     mosaik_storage::segments,
@@ -304,7 +302,7 @@ impl Keeper {
             let (position, is_planned) = {
                 let state = self.state.borrow();
                 let is_planned =
-                    state.is_spread() && !state.placement.awaits_first_moves(wall_clock());
+                    state.is_spread() && !state.placement.awaits_first_moves(unix_millis());
                 (Some(state.directory.position()), is_planned)
             };
             if is_planned && self.item_files.try_read().is_ok() && self.serving().is_ok() {

@@ -4,8 +4,8 @@
 use {
     super::{Keeper, Refusal, registry::Command},
     crate::{Network, refused::Refused},
-    chrono::Utc,
     core::time::Duration,
+    mosaik_peers::util::{impl_debug, inspection::unix_millis},
     mosaik_state::cluster::{Revocations, grants::Change},
     std::sync::Arc,
     tokio::time::timeout,
@@ -17,7 +17,7 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The grants of a server with credentials, as its backup location needs them.
 pub struct Rights(Arc<Keeper>);
 
-mosaik_peers::util::impl_debug! { Rights { .. } }
+impl_debug! { Rights { .. } }
 
 impl Rights {
     /// Returns `None` unless the node is a server with credentials.
@@ -75,7 +75,7 @@ impl Rights {
     }
 
     fn missing(&self, revocations: &Revocations) -> Vec<Change> {
-        let now = u64::try_from(Utc::now().timestamp_millis()).unwrap_or(0);
+        let now = unix_millis();
         revocations.missing_from(&self.0.state.borrow().grants, now)
     }
 

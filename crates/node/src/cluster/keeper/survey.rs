@@ -10,7 +10,7 @@ use {
     mosaik_peers::util::{
         GroupId, blocking,
         inspection::{node, problem_kind},
-        space,
+        prefix, space,
     },
     mosaik_primitives::Digest,
     mosaik_state::cluster::{
@@ -269,13 +269,11 @@ impl Keeper {
             && !facts.is_moving
             && !surveyed.is_broken
             && shared.is_online();
-        let root = shared
-            .root()
-            .map(|root| *root.as_bytes().first_chunk().expect("32 bytes"));
+        let root = shared.root();
         surveyed.holding = Some(Holding {
             leads: self.leads(group) && surveyed.has_recovery,
             settled_on: is_settled.then(|| fingerprint(holders)),
-            root: root.map_or(0, u64::from_le_bytes),
+            root: root.map_or(0, |root| u64::from_le_bytes(prefix(&root))),
             term: shared.status.lock().term.as_u64(),
             ..Holding::default()
         });

@@ -388,10 +388,7 @@ impl Links {
 
     pub(super) fn check_greeting(&self, greeting: &Bytes) -> Result<(), LinkError> {
         let (len, max) = (greeting.len(), self.0.limits.greeting_bytes);
-        if len > max {
-            return Err(LinkError::GreetingTooLarge { len, max });
-        }
-        Ok(())
+        (len <= max).ok_or(LinkError::GreetingTooLarge { len, max })
     }
 
     pub(super) fn header_for(

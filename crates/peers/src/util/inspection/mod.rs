@@ -13,7 +13,7 @@ mod timeline;
 mod writes;
 
 pub use {
-    probes::{Cause, Lasting, Probe, Probes, millis, node},
+    probes::{Cause, Lasting, Probe, Probes, millis, node, unix_millis},
     timeline::Timeline,
     writes::FailedWrites,
 };

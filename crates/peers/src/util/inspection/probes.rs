@@ -163,6 +163,11 @@ pub const fn millis(time: Duration) -> u64 {
         .saturating_add(time.subsec_millis() as u64)
 }
 
+/// The wall clock in milliseconds since the Unix epoch, or zero for a clock set before the epoch.
+pub fn unix_millis() -> u64 {
+    std::time::UNIX_EPOCH.elapsed().map_or(0, millis)
+}
+
 /// Returns a peer's id as reports hold it.
 pub fn node(peer: &PeerId) -> Digest {
     Digest::from_bytes(*peer.as_bytes())

@@ -4,7 +4,7 @@
 //! replicated state. Older commands are merged into longer spans, so a few hundred spans cover
 //! decades.
 
-use {super::millis, std::time::UNIX_EPOCH};
+use super::unix_millis;
 
 /// A span is no longer than this, or than its age divided by [`PRECISION`].
 const SPAN_MS: u64 = 1_000;
@@ -27,14 +27,10 @@ pub struct Timeline {
     spans: Vec<Span>,
 }
 
-fn now() -> u64 {
-    UNIX_EPOCH.elapsed().map_or(0, millis)
-}
-
 impl Default for Timeline {
     fn default() -> Self {
         Self {
-            created: now(),
+            created: unix_millis(),
             first_index: u64::MAX,
             spans: Vec::new(),
         }
@@ -70,7 +66,7 @@ impl Timeline {
 
     /// Returns a lower bound on the age of a command.
     pub fn age_ms(&self, index: u64) -> u64 {
-        now().saturating_sub(self.accepted_by(index))
+        unix_millis().saturating_sub(self.accepted_by(index))
     }
 
     fn accepted_by(&self, index: u64) -> u64 {

@@ -326,7 +326,7 @@ impl Source {
             let topics = topics.cloned().unwrap_or_default();
             Offered {
                 id,
-                name: group.map_or_else(String::new, |group| group.config.subject().name),
+                name: group.map_or_default(|group| group.config.subject().name),
                 is_led: led.contains(&id),
                 is_disputed: group.is_some_and(|group| group.shared.is_disputed()),
                 last: (state.last.term, state.last.index),

@@ -310,10 +310,7 @@ impl Follower {
         met.map_err(|error| {
             Obstacle::of(&error).map_or_else(|| error.to_string(), |obstacle| obstacle.to_string())
         })?;
-        if introducer.state.knows(&peer) {
-            Ok(())
-        } else {
-            Err("the peer's entry was refused; run `mosaik doctor`".to_owned())
-        }
+        let is_known = introducer.state.knows(&peer);
+        is_known.ok_or_else(|| "the peer's entry was refused; run `mosaik doctor`".to_owned())
     }
 }
