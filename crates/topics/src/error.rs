@@ -182,18 +182,19 @@ impl Error {
             | Self::Damaged { .. } => Some(false),
         }
     }
+}
 
-    #[doc(hidden)]
+// The methods for the project's other crates.
+#[doc(hidden)]
+impl Error {
     pub const fn ahead(next: u64) -> Self {
         Self::Ahead { next }
     }
 
-    #[doc(hidden)]
     pub const fn damaged(first: u64, next: u64) -> Self {
         Self::Damaged { first, next }
     }
 
-    #[doc(hidden)]
     pub fn invalid(why: impl core::fmt::Display) -> Self {
         Self::Invalid(why.to_string())
     }

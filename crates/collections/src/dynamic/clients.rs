@@ -174,8 +174,32 @@ impl DynamicMapClient {
         })
     }
 
+    map_writes!();
+
+    /// Removes all entries.
+    pub async fn clear(&self) -> Result<Version, Error<()>> {
+        self.commit(self.remote.clone(), KeyedOperation::Clear)
+            .await
+    }
+
+    async fn send(
+        writer: Remote,
+        operation: KeyedOperation<'_>,
+        wants_item: bool,
+    ) -> Result<(Version, Option<Item>), Error<()>> {
+        let answer = writer
+            .send(postcard::to_stdvec(&operation), None, wants_item)
+            .await?;
+        // The write has been committed, so a malformed answer must not invite a retry.
+        let item = answer.item().map_err(|_| Error::Unknown(()))?;
+        Ok((answer.version(), item))
+    }
+}
+
+// The methods for the project's other crates.
+#[doc(hidden)]
+impl DynamicMapClient {
     /// Returns up to `limit` entries whose keys begin with `prefix`, and follow `after`.
-    #[doc(hidden)]
     #[mosaik_macros::precompiled]
     pub async fn page(
         &self,
@@ -203,7 +227,6 @@ impl DynamicMapClient {
 
     /// Like [`changes`](Self::changes), in pieces with their history and version, from which
     /// `since` resumes. Any error ends the stream.
-    #[doc(hidden)]
     pub fn follow(&self, prefix: &str, since: Option<(u64, u64)>) -> Pieces<(Value, Value)> {
         selecting(&self.codec, prefix, |selection, codec| {
             self.remote.follow(selection, since, move |remote, item| {
@@ -212,11 +235,8 @@ impl DynamicMapClient {
         })
     }
 
-    map_writes!();
-
     /// Returns whether a [`compare_exchange`](Self::compare_exchange) with this handle's write id
     /// has stored `new`. Changes nothing.
-    #[doc(hidden)]
     #[mosaik_macros::precompiled]
     pub async fn has_exchanged(
         &self,
@@ -231,25 +251,6 @@ impl DynamicMapClient {
         );
         let version = self.replace(&key, Some(unmet.as_bytes()), new, ttl).await?;
         Ok(version.applied())
-    }
-
-    /// Removes all entries.
-    pub async fn clear(&self) -> Result<Version, Error<()>> {
-        self.commit(self.remote.clone(), KeyedOperation::Clear)
-            .await
-    }
-
-    async fn send(
-        writer: Remote,
-        operation: KeyedOperation<'_>,
-        wants_item: bool,
-    ) -> Result<(Version, Option<Item>), Error<()>> {
-        let answer = writer
-            .send(postcard::to_stdvec(&operation), None, wants_item)
-            .await?;
-        // The write has been committed, so a malformed answer must not invite a retry.
-        let item = answer.item().map_err(|_| Error::Unknown(()))?;
-        Ok((answer.version(), item))
     }
 }
 

@@ -112,41 +112,6 @@ impl CollectionType {
             .unwrap_or(1)
     }
 
-    /// Returns this type with another version.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_version(mut self, version: u32) -> Self {
-        let first = self.description.split(VERSION).next().unwrap_or_default();
-        self.description = CollectionConfig::default()
-            .with_version(version)
-            .versioned(first);
-        self
-    }
-
-    /// Returns the type of this map or queue with other keys or values. Everything else stays.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn retyped(&self, key: Option<&Shape>, value: Option<&Shape>) -> Self {
-        let old = self.outlines();
-        let keys = key.map_or_else(|| old.key.to_owned(), type_names::exactly);
-        let values = value.map_or_else(|| old.value.to_owned(), Shape::outline);
-        let start = |key: &str, value: &str| match self.kind() {
-            Some(Kind::Queue) => format!("{QUEUE} of {}, {key}, {value}", old.priority),
-            _ => format!("{MAP} of {key} to {value}"),
-        };
-        Self {
-            description: self.description.replacen(
-                &start(old.key, old.value),
-                &start(&keys, &values),
-                1,
-            ),
-            key: key.or(self.key.as_ref()).cloned(),
-            value: value.cloned(),
-            is_declared: false,
-            is_registered: false,
-        }
-    }
-
     /// Returns the type of a lock.
     pub fn lock() -> Self {
         Self::from_description(format!("{} of {LOCK_DESCRIPTION}", Lease::KIND))
@@ -328,18 +293,6 @@ impl CollectionType {
         (opening, self.types().to_owned())
     }
 
-    /// Returns whether this is a queue with a capacity.
-    #[doc(hidden)]
-    pub fn is_bounded(&self) -> bool {
-        self.outlines().capacity.is_some()
-    }
-
-    /// Returns the types as servers list them, as in `text to u64`.
-    #[doc(hidden)]
-    pub fn types(&self) -> &str {
-        self.description.split_once(" of ").unwrap_or_default().1
-    }
-
     pub(crate) fn outlines(&self) -> Outlines<'_> {
         let parts = split_outside_brackets(self.types());
         match (self.kind(), &parts[..]) {
@@ -348,12 +301,11 @@ impl CollectionType {
                 let ends = pair.match_indices(" to ").enumerate();
                 let mut ends = ends
                     .filter(|(nth, (end, _))| pair[..*end].matches("map from ").count() == *nth);
-                ends.next()
-                    .map_or_else(Outlines::default, |(_, (end, to))| Outlines {
-                        key: &pair[..end],
-                        value: &pair[end + to.len()..],
-                        ..Outlines::default()
-                    })
+                ends.next().map_or_default(|(_, (end, to))| Outlines {
+                    key: &pair[..end],
+                    value: &pair[end + to.len()..],
+                    ..Outlines::default()
+                })
             }
             (Some(Kind::Queue), [priority, key, value, settings @ ..]) => Outlines {
                 priority,
@@ -373,6 +325,53 @@ impl CollectionType {
             },
             _ => Outlines::default(),
         }
+    }
+}
+
+// The methods for the project's other crates.
+#[doc(hidden)]
+impl CollectionType {
+    /// Returns this type with another version.
+    #[must_use]
+    pub fn with_version(mut self, version: u32) -> Self {
+        let first = self.description.split(VERSION).next().unwrap_or_default();
+        self.description = CollectionConfig::default()
+            .with_version(version)
+            .versioned(first);
+        self
+    }
+
+    /// Returns the type of this map or queue with other keys or values. Everything else stays.
+    #[must_use]
+    pub fn retyped(&self, key: Option<&Shape>, value: Option<&Shape>) -> Self {
+        let old = self.outlines();
+        let keys = key.map_or_else(|| old.key.to_owned(), type_names::exactly);
+        let values = value.map_or_else(|| old.value.to_owned(), Shape::outline);
+        let start = |key: &str, value: &str| match self.kind() {
+            Some(Kind::Queue) => format!("{QUEUE} of {}, {key}, {value}", old.priority),
+            _ => format!("{MAP} of {key} to {value}"),
+        };
+        Self {
+            description: self.description.replacen(
+                &start(old.key, old.value),
+                &start(&keys, &values),
+                1,
+            ),
+            key: key.or(self.key.as_ref()).cloned(),
+            value: value.cloned(),
+            is_declared: false,
+            is_registered: false,
+        }
+    }
+
+    /// Returns whether this is a queue with a capacity.
+    pub fn is_bounded(&self) -> bool {
+        self.outlines().capacity.is_some()
+    }
+
+    /// Returns the types as servers list them, as in `text to u64`.
+    pub fn types(&self) -> &str {
+        self.description.split_once(" of ").unwrap_or_default().1
     }
 }
 

@@ -134,28 +134,6 @@ impl<T> Topic<T> {
         self
     }
 
-    /// Declares this shape for items that are already encoded in it.
-    #[must_use]
-    #[doc(hidden)]
-    pub fn with_encoded_shape(mut self, shape: Arc<Shape>) -> Self {
-        self.0.shape = Some(shape);
-        self
-    }
-
-    /// Like [`list`], for bindings that cannot borrow the network while they wait.
-    #[doc(hidden)]
-    pub async fn list_all(&self) -> Result<Vec<TopicReport>, Error> {
-        reports(&self.0, Request::List).await
-    }
-
-    /// Returns the shapes of the topic's types, the newest first.
-    #[doc(hidden)]
-    pub async fn shapes(&self) -> Result<Vec<Arc<Shape>>, Error> {
-        let connection = self.0.connect(false);
-        connection.request(Request::Status).await?;
-        Ok(connection.types().shapes())
-    }
-
     /// Returns the topic's name.
     pub fn name(&self) -> &str {
         &self.0.name
@@ -254,5 +232,28 @@ impl<T> Topic<T> {
     /// offsets.
     pub async fn delete(&self) -> Result<(), Error> {
         execute(&self.0, Operation::Delete).await.map(drop)
+    }
+}
+
+// The methods for the project's other crates.
+#[doc(hidden)]
+impl<T> Topic<T> {
+    /// Declares this shape for items that are already encoded in it.
+    #[must_use]
+    pub fn with_encoded_shape(mut self, shape: Arc<Shape>) -> Self {
+        self.0.shape = Some(shape);
+        self
+    }
+
+    /// Like [`list`], for bindings that cannot borrow the network while they wait.
+    pub async fn list_all(&self) -> Result<Vec<TopicReport>, Error> {
+        reports(&self.0, Request::List).await
+    }
+
+    /// Returns the shapes of the topic's types, the newest first.
+    pub async fn shapes(&self) -> Result<Vec<Arc<Shape>>, Error> {
+        let connection = self.0.connect(false);
+        connection.request(Request::Status).await?;
+        Ok(connection.types().shapes())
     }
 }

@@ -154,30 +154,6 @@ impl<T: Datum> Reader<T> {
         Ok(())
     }
 
-    /// Finds an offset, without moving this reader. Fails if the topic does not exist.
-    #[doc(hidden)]
-    pub async fn locate(&self, start: Start) -> Result<Location, Error> {
-        let (at, end) = self.connection.seek(start).await?;
-        Ok(Location {
-            history: self.history(),
-            offset: at.offset,
-            end,
-        })
-    }
-
-    /// Returns a number that changes when the topic is restored or replaced, as of the latest
-    /// reply.
-    #[doc(hidden)]
-    pub fn history(&self) -> u64 {
-        self.connection.history().0
-    }
-
-    /// Returns the shapes of the topic's types as of the latest reply, the newest first.
-    #[doc(hidden)]
-    pub fn shapes(&self) -> Vec<Arc<Shape>> {
-        self.connection.types().shapes()
-    }
-
     /// Returns the next item, or `None` at the end that [`until_end`](Self::until_end) has set.
     ///
     /// Removed items give one [`Error::Gap`], and an item that cannot be decoded gives
@@ -217,6 +193,31 @@ impl<T: Datum> Reader<T> {
                 None => return Ok(None),
             }
         }
+    }
+}
+
+// The methods for the project's other crates.
+#[doc(hidden)]
+impl<T: Datum> Reader<T> {
+    /// Finds an offset, without moving this reader. Fails if the topic does not exist.
+    pub async fn locate(&self, start: Start) -> Result<Location, Error> {
+        let (at, end) = self.connection.seek(start).await?;
+        Ok(Location {
+            history: self.history(),
+            offset: at.offset,
+            end,
+        })
+    }
+
+    /// Returns a number that changes when the topic is restored or replaced, as of the latest
+    /// reply.
+    pub fn history(&self) -> u64 {
+        self.connection.history().0
+    }
+
+    /// Returns the shapes of the topic's types as of the latest reply, the newest first.
+    pub fn shapes(&self) -> Vec<Arc<Shape>> {
+        self.connection.types().shapes()
     }
 }
 

@@ -212,36 +212,6 @@ impl<T: Datum> Worker<T> {
         self.claim_job(true).await
     }
 
-    /// Like [`next`](Self::next), but returns `None` if one claim has found no job. A claim waits
-    /// for up to 2 s.
-    #[doc(hidden)]
-    pub async fn try_next(&mut self) -> Result<Option<Job<T>>, Error> {
-        self.claim_job(false).await
-    }
-
-    /// Like `try_next`. A repeat of the `id` returns the same job, or [`Error::Stale`] once its
-    /// lease has ended. Cancelling such a call hands no job back, because a repeat may have it.
-    #[doc(hidden)]
-    pub async fn try_next_with_id(&mut self, id: Option<LeaseId>) -> Result<Option<Job<T>>, Error> {
-        let Some(id) = id else {
-            return self.try_next().await;
-        };
-        Box::pin(self.online()).await?;
-        let (session, decoder) = &mut *self.claimer.lock().await;
-        let (applicant, id) = (self.applicant(), Some(id.number()));
-        let jobs = claim(
-            session,
-            decoder,
-            &self.claim,
-            &applicant,
-            id,
-            &self.verdicts,
-        )
-        .await?;
-        let job = jobs.and_then(|mut jobs| jobs.pop_front());
-        Ok(job.map(|job| self.with_backoff(job)))
-    }
-
     fn with_backoff(&self, mut job: Job<T>) -> Job<T> {
         let delay_ms = millis(self.backoff.after(job.attempt().saturating_sub(1)));
         job.lease.fallback = Some(Verdict::Retry { delay_ms });
@@ -253,19 +223,6 @@ impl<T: Datum> Worker<T> {
         Applicant {
             name: probes.name().to_owned(),
             filter: self.filter.clone(),
-        }
-    }
-
-    /// Asks whether the worker's group exists, and creates nothing once the worker has been online.
-    #[doc(hidden)]
-    pub fn has_group(&self) -> impl Future<Output = Result<bool, Error>> + Send + use<T> {
-        let (connection, name) = (Arc::clone(&self.connection), self.claim.group.clone());
-        async move {
-            let Answer::Reports(topics) = connection.request(Request::Status).await? else {
-                return Err(unexpected());
-            };
-            let mut groups = topics.iter().flat_map(|topic| &topic.groups);
-            Ok(groups.any(|group| group.name == name))
         }
     }
 
@@ -290,24 +247,6 @@ impl<T: Datum> Worker<T> {
                 None => return Ok(None),
             }
         }
-    }
-
-    /// Turns the lease of one of this worker's jobs into data, and lets it run on.
-    #[doc(hidden)]
-    pub fn detach(&self, job: Job<T>) -> Result<(Item<T>, TopicLease), Error> {
-        TopicLease::of(job, &self.connection)
-    }
-
-    /// Renews or ends a lease that any worker of the group has detached.
-    #[doc(hidden)]
-    pub async fn settle(&self, lease: &TopicLease, action: Action) -> Result<(), Error> {
-        lease.settle(action, &self.connection, &self.verdicts).await
-    }
-
-    /// Returns the shapes of the topic's types as of the latest reply, the newest first.
-    #[doc(hidden)]
-    pub fn shapes(&self) -> Vec<Arc<Shape>> {
-        self.connection.types().shapes()
     }
 
     /// Hands back the jobs that `next` has not returned, and waits for all verdicts so far.
@@ -346,6 +285,65 @@ impl<T: Datum> Worker<T> {
             drop(sender.send(claimed.map(|jobs| Some(Held::new(jobs?, verdicts, tasks)))));
         });
         claimed
+    }
+}
+
+// The methods for the project's other crates.
+#[doc(hidden)]
+impl<T: Datum> Worker<T> {
+    /// Like [`next`](Self::next), but returns `None` if one claim has found no job. A claim waits
+    /// for up to 2 s.
+    pub async fn try_next(&mut self) -> Result<Option<Job<T>>, Error> {
+        self.claim_job(false).await
+    }
+
+    /// Like `try_next`. A repeat of the `id` returns the same job, or [`Error::Stale`] once its
+    /// lease has ended. Cancelling such a call hands no job back, because a repeat may have it.
+    pub async fn try_next_with_id(&mut self, id: Option<LeaseId>) -> Result<Option<Job<T>>, Error> {
+        let Some(id) = id else {
+            return self.try_next().await;
+        };
+        Box::pin(self.online()).await?;
+        let (session, decoder) = &mut *self.claimer.lock().await;
+        let (applicant, id) = (self.applicant(), Some(id.number()));
+        let jobs = claim(
+            session,
+            decoder,
+            &self.claim,
+            &applicant,
+            id,
+            &self.verdicts,
+        )
+        .await?;
+        let job = jobs.and_then(|mut jobs| jobs.pop_front());
+        Ok(job.map(|job| self.with_backoff(job)))
+    }
+
+    /// Asks whether the worker's group exists, and creates nothing once the worker has been online.
+    pub fn has_group(&self) -> impl Future<Output = Result<bool, Error>> + Send + use<T> {
+        let (connection, name) = (Arc::clone(&self.connection), self.claim.group.clone());
+        async move {
+            let Answer::Reports(topics) = connection.request(Request::Status).await? else {
+                return Err(unexpected());
+            };
+            let mut groups = topics.iter().flat_map(|topic| &topic.groups);
+            Ok(groups.any(|group| group.name == name))
+        }
+    }
+
+    /// Turns the lease of one of this worker's jobs into data, and lets it run on.
+    pub fn detach(&self, job: Job<T>) -> Result<(Item<T>, TopicLease), Error> {
+        TopicLease::of(job, &self.connection)
+    }
+
+    /// Renews or ends a lease that any worker of the group has detached.
+    pub async fn settle(&self, lease: &TopicLease, action: Action) -> Result<(), Error> {
+        lease.settle(action, &self.connection, &self.verdicts).await
+    }
+
+    /// Returns the shapes of the topic's types as of the latest reply, the newest first.
+    pub fn shapes(&self) -> Vec<Arc<Shape>> {
+        self.connection.types().shapes()
     }
 }
 
