@@ -6,13 +6,13 @@ use {
     bytes::Bytes,
     core::time::Duration,
     mosaik_collections::wire::is_proof,
-    mosaik_messaging::functions::{Functions, caller::Builder},
+    mosaik_messaging::functions::{Functions, caller::Builder, handler},
     mosaik_node::cluster::positional::{Body, Message, Refused},
     mosaik_peers::{
         peer::PeerInfo,
         util::{GroupId, PeerId},
     },
-    mosaik_primitives::Digest,
+    mosaik_primitives::{Datum, Digest},
     mosaik_state::{
         cluster::{Generation, Stamp},
         request::{self, Kind, NoObject, ObjectError},
@@ -44,6 +44,16 @@ pub(super) fn caller<'f, Q: Body, A: Body, E: Body>(
         .with_function_id(function)
         .with_call_timeout(timeout)
         .online_when(|when| when.minimum_of(0))
+}
+
+/// Returns a builder for a handler of `function` that runs at most `max_calls` calls at once.
+pub(super) fn handler<'f, Q: Datum, A: Datum, E: Datum>(
+    functions: &'f Functions,
+    function: &str,
+    max_calls: usize,
+) -> handler::Builder<'f, Q, A, E> {
+    let handler = functions.handler().with_function_id(function);
+    handler.with_max_concurrent(max_calls)
 }
 
 /// Proves that `client` knows `secret`. Links authenticate the client's id, so no other node can

@@ -7,7 +7,7 @@ use {
         wire::{Answer, Head, Reply, Request},
     },
     crate::{
-        calls::{Asker, Call, ObjectRef, Outlet, Piece, Refusal},
+        calls::{self, Asker, Call, ObjectRef, Outlet, Piece, Refusal},
         collections::CollectionServer,
         forwarding::ForwardedRequest,
         object::{Details, Error, Object, ObjectState, rule_names},
@@ -79,11 +79,7 @@ pub(crate) fn serve(
         relayed_exports: Slots::new(4, 4),
     });
     let (weak, other) = (Arc::downgrade(&admin), Arc::downgrade(&admin));
-    let requests = network
-        .functions()
-        .handler()
-        .with_function_id(ADMIN)
-        .with_max_concurrent(MAX_CALLS);
+    let requests = calls::handler(network.functions(), ADMIN, MAX_CALLS);
     let requests = requests.serve(move |call: Received<Call<Request>>, context| {
         let admin = weak.upgrade();
         reply(async move {
@@ -92,11 +88,7 @@ pub(crate) fn serve(
             Box::pin(admin.reply(call, &asker)).await
         })
     });
-    let forwarded = network
-        .functions()
-        .handler()
-        .with_function_id(ERRANDS)
-        .with_max_concurrent(MAX_CALLS);
+    let forwarded = calls::handler(network.functions(), ERRANDS, MAX_CALLS);
     let forwarded = forwarded.serve(move |call: Received<Call<ForwardedRequest>>, context| {
         let admin = other.upgrade();
         reply(async move {
@@ -109,11 +101,7 @@ pub(crate) fn serve(
     });
     let exports = [(EXPORT, false), (RELAYED_EXPORT, true)].map(|(id, is_relayed)| {
         let (weak, tasks) = (Arc::downgrade(&admin), network.discovery().tasks().clone());
-        let handler = network
-            .functions()
-            .handler()
-            .with_function_id(id)
-            .with_max_concurrent(MAX_CALLS);
+        let handler = calls::handler(network.functions(), id, MAX_CALLS);
         let served = handler.serve_stream(move |call: Received<Call<ObjectRef>>, context| {
             let (admin, peer) = (weak.upgrade(), context.caller_info().clone());
             let (sender, mut pieces) = mpsc::channel(1);

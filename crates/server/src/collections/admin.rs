@@ -312,7 +312,7 @@ impl CollectionServer {
                 .execute(commands)
                 .await
                 .map_err(|why| Error::Unknown(why.to_string()))?;
-        done.then_some(()).ok_or_else(|| {
+        done.ok_or_else(|| {
             Error::Invalid(
                 "the export is malformed, or a program has written to the name meanwhile"
                     .to_owned(),

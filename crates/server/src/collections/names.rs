@@ -336,7 +336,7 @@ impl CollectionServer {
         is_adopted
             && self
                 .get(group)
-                .is_none_or(|(_, replica)| !replica.shared().leadership.borrow().online)
+                .is_none_or(|(_, replica)| !replica.shared().is_online())
     }
 
     /// Makes `group` the collection that accepts the name's writes. Without a client, the server
@@ -446,7 +446,7 @@ impl CollectionServer {
         intent: Intent,
     ) -> Result<(), Refusal> {
         let (id, client) = (
-            *group.config.group_id(),
+            *group.id(),
             self.discovery.entry(&peer).ok_or_else(changing)?,
         );
         self.keeper.serving()?;
@@ -474,7 +474,7 @@ impl CollectionServer {
         let (mut running, mut busy) = (FuturesUnordered::new(), BTreeSet::new());
         loop {
             for group in self.groups.overview() {
-                let id = *group.config.group_id();
+                let id = *group.id();
                 let kept = group
                     .shared
                     .kept

@@ -39,7 +39,7 @@ mod store;
 mod throttle;
 
 use {
-    super::{Server, forwarding::Forwarder},
+    super::{Server, calls, forwarding::Forwarder},
     agenda::{Agenda, Task},
     core::{convert::Infallible, sync::atomic::AtomicBool},
     disks::Disks,
@@ -183,35 +183,25 @@ pub(super) async fn run(
     network: &Network,
 ) -> Result<Infallible, RoleError> {
     let keeper = &host.node.keeper;
-    let (weak, handler) = (
-        Arc::downgrade(host),
-        network.functions().handler().with_function_id(TOPICS),
-    );
-    let handler =
-        handler
-            .with_max_concurrent(MAX_CALLS)
-            .serve(move |call: Received<Call>, context| {
-                let host = weak.upgrade();
-                reply(async move {
-                    let host = host.ok_or_else(stopping)?;
-                    Box::pin(host.reply(call.known()?, context.caller_info(), true)).await
-                })
-            });
-    let (weak, bundles) = (
-        Arc::downgrade(host),
-        network.functions().handler().with_function_id(BUNDLES),
-    );
-    let bundles =
-        bundles
-            .with_max_concurrent(MAX_BUNDLES)
-            .serve(move |calls: Received<_>, context| {
-                let host = weak.upgrade();
-                reply(async move {
-                    let host = host.ok_or_else(stopping)?;
-                    host.reply_to_all(calls.known()?, context.caller_info())
-                        .await
-                })
-            });
+    let weak = Arc::downgrade(host);
+    let handler = calls::handler(network.functions(), TOPICS, MAX_CALLS);
+    let handler = handler.serve(move |call: Received<Call>, context| {
+        let host = weak.upgrade();
+        reply(async move {
+            let host = host.ok_or_else(stopping)?;
+            Box::pin(host.reply(call.known()?, context.caller_info(), true)).await
+        })
+    });
+    let weak = Arc::downgrade(host);
+    let bundles = calls::handler(network.functions(), BUNDLES, MAX_BUNDLES);
+    let bundles = bundles.serve(move |calls: Received<_>, context| {
+        let host = weak.upgrade();
+        reply(async move {
+            let host = host.ok_or_else(stopping)?;
+            host.reply_to_all(calls.known()?, context.caller_info())
+                .await
+        })
+    });
     let weak = Arc::downgrade(host);
     let disks = network.functions().handler().with_function_id(DISKS).serve(
         move |question: Received<_>, context| {

@@ -51,7 +51,7 @@ impl Replica {
         // Count only a session's first request, because the state never records an idle worker's
         // polls.
         let is_new = turn.number == 1 && !self.store.state.read().sessions.contains(turn.session);
-        self.store.sessions.lock().admit(*peer, is_new, Instant::now()).then_some(()).ok_or_else(|| {
+        self.store.sessions.lock().admit(*peer, is_new, Instant::now()).ok_or_else(|| {
             Refusal::offline(format!("this node has used its share of {MAX_NEW_SESSIONS} new sessions in {PERIOD:?}; reuse its publishers and workers"))
         })
     }

@@ -165,7 +165,6 @@ impl TopicServer {
                     is_error: true,
                     kind: problem_kind::MISSING_ITEMS.to_owned(),
                     subject: report!(Subject { id: *id, name }),
-                    peers: Vec::new(),
                     detail: LOST_MOVE.to_owned(),
                     remedy: LOST_MOVE_REMEDY.to_owned(),
                 })

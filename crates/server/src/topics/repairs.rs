@@ -68,12 +68,9 @@ impl Replica {
         // `wait_for` would lock the state inside the watch's lock, and the store takes them in the
         // other order.
         let over = async { while !is_over() && changed.changed().await.is_ok() {} };
-        match timeout(POLL, over).await {
-            Ok(()) => Ok(()),
-            Err(_) => Err(Refusal::offline(
-                "the group's latest dead letters have not reached their topic yet",
-            )),
-        }
+        timeout(POLL, over).await.map_err(|_| {
+            Refusal::offline("the group's latest dead letters have not reached their topic yet")
+        })
     }
 }
 

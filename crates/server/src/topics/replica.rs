@@ -188,7 +188,6 @@ impl Replica {
                     id: *id,
                     name: name.clone(),
                 }),
-                peers: Vec::new(),
                 detail,
                 remedy: remedy.to_owned(),
             })
