@@ -82,9 +82,7 @@ impl Caller {
     /// Fails once the token has expired or been revoked, or a token has become necessary.
     pub(crate) fn check(&self) -> Result<(), Problem> {
         if !self.has_token {
-            return gateway::admit_guest(&self.network)
-                .then_some(())
-                .ok_or_else(|| missing_token(NEEDS_TOKEN));
+            return gateway::admit_guest(&self.network).ok_or_else(|| missing_token(NEEDS_TOKEN));
         }
         let holder = self.network.guest_holder().transpose();
         holder.map(drop).map_err(|why| {

@@ -143,9 +143,7 @@ impl Body for Watched {
 
     fn size_hint(&self) -> SizeHint {
         let unread = self.body.size_hint().exact();
-        unread.map_or_else(SizeHint::default, |it| {
-            SizeHint::with_exact(it + self.rest.len() as u64)
-        })
+        unread.map_or_default(|it| SizeHint::with_exact(it + self.rest.len() as u64))
     }
 }
 

@@ -125,10 +125,12 @@ pub(super) fn install<T>(
         Some(first) => ok(first).left_future(),
         None => issue().right_future(),
     });
-    network.discovery().tasks().spawn(async move {
-        let _kept = renewal;
-        core::future::pending::<()>().await;
-    });
+    network.discovery().tasks().spawn(keep_alive(renewal));
+}
+
+/// Keeps a value alive for as long as a task.
+pub(super) async fn keep_alive(_value: impl Send) {
+    core::future::pending::<()>().await;
 }
 
 /// Like [`install`], for a function that blocks while it generates evidence.

@@ -81,7 +81,7 @@ impl<'a, S: State + Tabled, K: Key> Keys<'a, S, K> {
     }
 
     fn stored(&self, key: &K) -> Vec<Item> {
-        self.replica.map_or_else(Vec::new, |replica| {
+        self.replica.map_or_default(|replica| {
             replica
                 .store
                 .read()

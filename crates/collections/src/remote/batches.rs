@@ -134,12 +134,11 @@ impl<T: Operation> Lane<T> {
     /// Takes the next batch. If that is empty, the sending task must end.
     fn take(&mut self) -> Vec<Waiting<T>> {
         let (mut batch, mut bytes) = (Vec::new(), 0);
-        let has_id = |next: &Waiting<T>| next.operation.has_id();
-        let first = self.waiting.front().map(has_id);
+        let has_id = self.waiting.front().map(|first| first.operation.has_id());
+        let fits = |next: &mut Waiting<T>| Some(next.operation.has_id()) == has_id;
         while batch.len() < MAX_BATCH
-            && self.waiting.front().map(has_id) == first
             && bytes < BATCH_BYTES
-            && let Some(next) = self.waiting.pop_front()
+            && let Some(next) = self.waiting.pop_front_if(fits)
         {
             bytes += next.operation.bytes();
             batch.push(next);

@@ -30,7 +30,7 @@ use {
     mosaik_peers::{
         tickets::Policy,
         transport::tasks::Tasks,
-        util::{GroupId, PeerId, leases::LeaseId},
+        util::{GroupId, PeerId, leases::LeaseId, prefix},
     },
     mosaik_primitives::Digest,
     mosaik_state::cluster::Stamp,
@@ -202,7 +202,7 @@ impl Remote {
 
     pub(crate) fn with_write_id(&self, id: &[u8]) -> Self {
         Self {
-            write_id: Digest::hash(id).as_bytes().first_chunk().copied(),
+            write_id: Some(prefix(&Digest::hash(id))),
             ..self.clone()
         }
     }

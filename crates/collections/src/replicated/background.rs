@@ -79,7 +79,6 @@ pub fn error(subject: &Subject, (kind, detail, remedy): Finding) -> Problem {
         is_error: true,
         kind: kind.to_owned(),
         subject: subject.clone(),
-        peers: Vec::new(),
         detail,
         remedy: remedy.to_owned(),
     })
@@ -223,10 +222,8 @@ impl<S: Served> Monitor<S> {
             "workers skip a job that they cannot decode, and no other worker takes it".to_owned(),
             "Start a worker with the producer's type, or remove the job. The workers' logs have its key.",
         );
-        self.group.raise(report!(Problem {
-            is_error: false,
-            ..error(&self.subject, finding)
-        }));
+        self.group
+            .raise(error(&self.subject, finding).error_if(false));
     }
 
     fn report_state(&mut self, finding: Option<Finding>, is_closed: bool) {

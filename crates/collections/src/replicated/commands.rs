@@ -13,6 +13,7 @@ use {
         },
     },
     core::time::Duration,
+    mosaik_peers::util::prefix,
     mosaik_primitives::EncodeError,
     mosaik_state::cluster::{Level, grants::Need},
     tokio::time::sleep,
@@ -44,9 +45,7 @@ impl<S: State> Replicated<S> {
 
     /// Returns the salt of this side of a fork. Every founding and recovery draws a random lineage.
     fn own_salt(&self) -> Option<u64> {
-        Some(u64::from_le_bytes(
-            *self.status().lineage?.as_bytes().first_chunk()?,
-        ))
+        Some(u64::from_le_bytes(prefix(&self.status().lineage?)))
     }
 
     /// Returns whether [`Replicated::salt_tokens`] must precede a command that issues a token.

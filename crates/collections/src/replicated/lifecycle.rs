@@ -130,11 +130,8 @@ impl<S: Delete> Replicated<S> {
             }
         };
         let timeout = self.group.config().consensus().election_timeout;
-        if tokio::time::timeout(timeout, connected).await.is_ok() || is_not_needed() {
-            Ok(())
-        } else {
-            Err(ManageError::NeededVoter)
-        }
+        let is_connected = tokio::time::timeout(timeout, connected).await.is_ok();
+        (is_connected || is_not_needed()).ok_or(ManageError::NeededVoter)
     }
 
     async fn confirm_majority(&self) -> Result<(), ManageError> {

@@ -106,7 +106,7 @@ impl Opening {
         self.config
             .migration
             .as_ref()
-            .map_or_else(Vec::new, |migration| migration.predecessors(self.store))
+            .map_or_default(|migration| migration.predecessors(self.store))
     }
 
     fn naming<S: Served>(&self, description: &str, schema: &Schema, role: Role) -> Naming {
@@ -128,9 +128,8 @@ impl Opening {
             on_servers: (!self.config.is_without_keepers).then(|| self.store.derive(S::KIND)),
             is_internal: self.is_internal,
             earlier_kinds: Some(earlier_descriptions),
-            alternatives: value.map_or_else(Vec::new, |value| {
-                type_names::alternatives(description, &value.outline())
-            }),
+            alternatives: value
+                .map_or_default(|value| type_names::alternatives(description, &value.outline())),
             value_type: if announces_type {
                 schema.fingerprint
             } else {
@@ -188,7 +187,7 @@ impl<S: State> Blueprint<S> {
             schema.mark_uuid_keys();
         }
         let difference = opening.config.sync.difference();
-        let difference = difference.map_or_else(String::new, |what| format!(", {what}"));
+        let difference = difference.map_or_default(|what| format!(", {what}"));
         let description = opening
             .config
             .versioned(&format!("{} of {of}{difference}", S::KIND));

@@ -6,7 +6,7 @@ use {
         configuration::{Configuration, Encoded, Fields, Instance},
         surface::Item,
     },
-    mosaik_peers::util::impl_debug,
+    mosaik_peers::util::{impl_debug, prefix},
     mosaik_primitives::{Digest, UniqueId},
     serde::{Deserialize, Serialize},
 };
@@ -70,8 +70,7 @@ impl Fingerprint {
         };
         let instance_id = intent.id();
         let digest = |name: String, value: &dyn Canonical| {
-            let hash = hash("field", &(instance_id, value));
-            let digest = *hash.as_bytes().first_chunk().expect("32 bytes");
+            let digest = prefix(&hash("field", &(instance_id, value)));
             FieldDigest { name, digest }
         };
 

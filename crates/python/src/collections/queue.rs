@@ -44,12 +44,7 @@ impl Claim for Claimed {
     }
 
     async fn renew(&self, lease: Duration) -> Result<()> {
-        self.claim
-            .renew(lease)
-            .await?
-            .applied()
-            .then_some(())
-            .ok_or_else(lost)
+        self.claim.renew(lease).await?.applied().ok_or_else(lost)
     }
 
     /// Repeats the verdict after a server has failed, because a claim ends only once.
@@ -191,8 +186,7 @@ impl Queue {
                 || in_any_form(|| queue.extend(priority, &jobs))
                     .await?
                     .applied();
-            fits.then_some(())
-                .ok_or_else(|| Kind::Full.of("the queue is full"))
+            fits.ok_or_else(|| Kind::Full.of("the queue is full"))
         })
     }
 

@@ -13,6 +13,7 @@ use {
     },
     crate::{
         KeyOrigin,
+        own_ticket::keep_alive,
         tdx::{Measurements, NetworkTdxError, NetworkTdxExt, Tdx},
         tsm::Source,
     },
@@ -149,9 +150,7 @@ impl<'n> JoinBuilder<'n> {
         if let Some(ticket) = network.discovery().me().tickets_of(Tdx::CLASS).next() {
             let origin = mosaik_attest::Ticket::decode(ticket.data())
                 .map(|ticket| ticket.statement().key_origin());
-            return (origin == Ok(KeyOrigin::Generated))
-                .then_some(())
-                .ok_or(JoinError::ParentKey);
+            return (origin == Ok(KeyOrigin::Generated)).ok_or(JoinError::ParentKey);
         }
         let mut tdx = network.tdx();
         if let Some(source) = self.source.clone() {
@@ -283,11 +282,6 @@ impl<'n> JoinBuilder<'n> {
         tasks.spawn(keep_alive(tags));
         Ok(())
     }
-}
-
-/// Keeps a value alive for as long as a task.
-async fn keep_alive(_value: impl Send) {
-    core::future::pending::<()>().await;
 }
 
 impl<'n> IntoFuture for JoinBuilder<'n> {

@@ -400,9 +400,7 @@ impl Manifest {
 
     pub(super) fn check_expiry(&self, now: DateTime<Utc>) -> Result<(), ManifestError> {
         let expires = self.expires();
-        (now < expires)
-            .then_some(())
-            .ok_or(ManifestError::Expired(expires))
+        (now < expires).ok_or(ManifestError::Expired(expires))
     }
 
     /// Returns whether a node that uses this manifest refuses all that `other` refuses.

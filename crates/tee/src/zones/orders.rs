@@ -293,7 +293,7 @@ async fn start(guest: &Arc<Guest>, backup: Backup) -> Result<(), OrderError> {
         .replace_keys(old, keys)
         .await
         .map_err(unavailable)?;
-    is_started.then_some(()).ok_or(OrderError::AlreadyRunning)
+    is_started.ok_or(OrderError::AlreadyRunning)
 }
 
 /// Returns how many failures all of a member's groups survive, including the register.

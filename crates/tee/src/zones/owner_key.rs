@@ -63,7 +63,7 @@ impl OwnerKey {
 
 impl fmt::Display for OwnerKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&HEXLOWER.encode(self.as_bytes()))
+        fmt::Display::fmt(&self.0, f)
     }
 }
 

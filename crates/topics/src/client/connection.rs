@@ -522,7 +522,6 @@ impl Probe for Connection {
                         id: Digest::hash(name.as_bytes()),
                         name: name.clone(),
                     }),
-                    peers: Vec::new(),
                     detail,
                     remedy: remedy.to_owned(),
                 })

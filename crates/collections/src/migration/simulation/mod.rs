@@ -208,7 +208,6 @@ fn run(seed: u64) -> Result<(), &'static str> {
             let is_refused = new.succession.arrival.is_none()
                 && world.collections[OLD].succession.seal.is_none();
             return (new.succession.is_confirmed() || is_used_early && is_refused)
-                .then_some(())
                 .ok_or("the migration gives up");
         };
         world.commit(to, &command);

@@ -24,7 +24,7 @@ use {
     core::time::Duration,
     futures::future::BoxFuture,
     mosaik_groups::{Group, Role},
-    mosaik_peers::util::{inspection::node, undeclared},
+    mosaik_peers::util::{inspection::node, prefix, undeclared},
     mosaik_primitives::Digest,
     mosaik_state::{
         cluster::grants::Need,
@@ -121,8 +121,7 @@ impl<S: Served> Backend for Replicated<S> {
 
 impl<S: Served> Replicated<S> {
     fn position(&self) -> Option<Position> {
-        let lineage = self.group.shared().status.lock().lineage?;
-        let lineage = *lineage.as_bytes().first_chunk()?;
+        let lineage = prefix(&self.group.shared().status.lock().lineage?);
         let content = self.store.read();
         (!S::IS_LOCK).then(|| Position {
             lineage,

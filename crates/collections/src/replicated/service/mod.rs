@@ -113,7 +113,7 @@ impl Services {
             .lock()
             .get(group)?
             .iter()
-            .rfind(|service| !*service.replica.group().shared().ended.borrow())
+            .rfind(|service| !service.replica.group().shared().has_ended())
             .cloned()
     }
 }

@@ -10,8 +10,7 @@ use {
         },
         wire::{Answer, Fault, Request, Sequence, Write, pack},
     },
-    mosaik_peers::util::PeerId,
-    mosaik_primitives::Digest,
+    mosaik_peers::util::{PeerId, inspection::node, prefix},
 };
 
 /// Tags the writes, or the claim, of a call that has a sequence number.
@@ -21,9 +20,9 @@ pub(super) fn tagged(mut request: Request, client: &PeerId, sequence: Option<Seq
     };
     // Mix the client's id into the session's. Replicas can read the tags, and could otherwise
     // write in another client's session.
-    let key = Digest::from_bytes(*client.as_bytes()).derive(turn.session.to_le_bytes());
+    let key = node(client).derive(turn.session.to_le_bytes());
     let first = Tag {
-        session: *key.as_bytes().first_chunk().expect("a digest has 32 bytes"),
+        session: prefix(&key),
         number: turn.number,
         after: turn.after,
         is_repeat,

@@ -35,9 +35,7 @@ fn check(
 ) -> Result<(), &'static str> {
     let bytes = postcard::to_stdvec(message).unwrap().len();
     let limit = HEADER + entries * ENTRY + asked.min(BATCH_BYTES + LARGEST);
-    (bytes <= limit)
-        .then_some(())
-        .ok_or("a message is too large")
+    (bytes <= limit).ok_or("a message is too large")
 }
 
 impl Subject {
@@ -95,9 +93,7 @@ impl Subject {
                 received += items.iter().map(Bytes::len).sum::<usize>();
             }
         }
-        (received >= asked)
-            .then_some(())
-            .ok_or("a listing is incomplete")
+        (received >= asked).ok_or("a listing is incomplete")
     }
 }
 

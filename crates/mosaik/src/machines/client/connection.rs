@@ -363,11 +363,7 @@ impl Connection {
     pub(super) async fn confirm(&self, member: PeerId, types: &Types) -> Result<(), Refusal> {
         let response = self.ask(member, Some(types), Request::Version).await;
         let response = response.map_err(|refusal| refusal.uncertain(false))?;
-        if response.versions.is_empty() {
-            Ok(())
-        } else {
-            Err(other_version())
-        }
+        response.versions.is_empty().ok_or_else(other_version)
     }
 }
 

@@ -15,9 +15,10 @@ use {
     mosaik_machines::{
         Encoded, Entry, Link, Page, Pending, Place, Replica, Reply, Status, Timers, View,
     },
-    mosaik_peers::util::{inspection::millis, spawn_blocking},
+    mosaik_peers::util::spawn_blocking,
     mosaik_primitives::{Datum, Digest, UniqueId},
-    std::{io, panic::catch_unwind, sync::Arc, time::SystemTime},
+    mosaik_topics::wire::unix_ms,
+    std::{io, panic::catch_unwind, sync::Arc},
     tokio::sync::{Notify, watch},
 };
 
@@ -158,12 +159,9 @@ impl Adapter {
         command: &Bytes,
         context: &dyn ApplyContext,
     ) -> Result<Option<Reply>, Halted> {
-        let time = context.committed_time();
         let place = Place {
             term: context.committed().term().as_u64(),
-            time_ms: time
-                .duration_since(SystemTime::UNIX_EPOCH)
-                .map_or(0, millis),
+            time_ms: unix_ms(context.committed_time()),
         };
         let Some(entry) = command.strip_prefix(self.marker) else {
             let Some((predecessor, _)) = &mut self.predecessor else {
@@ -296,7 +294,7 @@ impl StateMachine for Adapter {
 
     fn leadership_preference(&self) -> LeadershipPreference {
         let predecessor = self.predecessor.as_ref();
-        predecessor.map_or_else(Default::default, |(plain, _)| plain.leadership_preference())
+        predecessor.map_or_default(|(plain, _)| plain.leadership_preference())
     }
 
     fn decode_command(bytes: &Bytes) -> Result<Raw, Infallible> {

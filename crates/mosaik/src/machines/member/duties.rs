@@ -60,7 +60,7 @@ pub(super) async fn propose(host: Host, first: Host, keeper: Option<Weak<Keeper>
                 is_busy |= !replies.is_empty();
             }
             Ok(_) => {}
-            Err(_) if *host.group.shared().ended.borrow() => return,
+            Err(_) if host.group.shared().has_ended() => return,
             Err(_) => is_busy = true,
         }
         tokio::select! {

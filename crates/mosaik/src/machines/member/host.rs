@@ -35,6 +35,10 @@ impl Host {
         obstacle.unwrap_or_else(|| error.to_string())
     }
 
+    fn unavailable(&self, error: &dyn core::fmt::Display) -> Error {
+        Error::Unavailable(self.why_unavailable(error))
+    }
+
     /// Returns the term in which this member leads, if it does.
     pub(super) fn leads(&self) -> Option<u64> {
         let leadership = *self.group.shared().leadership.borrow();
@@ -64,12 +68,10 @@ impl Host {
             .is_some_and(|policy| policy.is_suspended)
         {
             let why = "the server's copy is from before a recovery, its cluster is disputed, or its registry has no leader";
-            return Err(Error::Unavailable(self.why_unavailable(&why)));
+            return Err(self.unavailable(&why));
         }
-        if !shared.leadership.borrow().online {
-            return Err(Error::Unavailable(
-                self.why_unavailable(&"the member has no leader"),
-            ));
+        if !shared.is_online() {
+            return Err(self.unavailable(&"the member has no leader"));
         }
         Ok(types)
     }
@@ -83,7 +85,7 @@ impl Host {
         Box::pin(asked.map(move |asked| match asked {
             Ok(at) => at.result.0,
             Err(error @ QueryError::Panicked(_)) => Err(Error::Invalid(error.to_string())),
-            Err(error) => Err(Error::Unavailable(host.why_unavailable(&error))),
+            Err(error) => Err(host.unavailable(&error)),
         }))
     }
 
@@ -95,9 +97,7 @@ impl Host {
             Ok(_) | Err(CommandError::NoResult(_)) => Err(Error::Unknown(
                 host.why_unavailable(&"the member has not applied the command itself"),
             )),
-            Err(error) if error.is_surely_not_done() => {
-                Err(Error::Unavailable(host.why_unavailable(&error)))
-            }
+            Err(error) if error.is_surely_not_done() => Err(host.unavailable(&error)),
             Err(error) => Err(Error::Unknown(host.why_unavailable(&error))),
         }))
     }
@@ -107,7 +107,6 @@ impl Host {
             is_error,
             kind: kind.to_owned(),
             subject: self.group.config().subject(),
-            peers: Vec::new(),
             detail,
             remedy: remedy.to_owned(),
         }));
@@ -128,11 +127,9 @@ impl Host {
     pub(super) fn types(&self) -> Result<Types, Error> {
         let types = self.status.borrow().serving().cloned();
         match types {
-            Ok(types) if !*self.group.shared().ended.borrow() => Ok(types),
-            Ok(_) => Err(Error::Unavailable(
-                self.why_unavailable(&"the member has left"),
-            )),
-            Err(Error::Unavailable(why)) => Err(Error::Unavailable(self.why_unavailable(&why))),
+            Ok(types) if !self.group.shared().has_ended() => Ok(types),
+            Ok(_) => Err(self.unavailable(&"the member has left")),
+            Err(Error::Unavailable(why)) => Err(self.unavailable(&why)),
             Err(error) => Err(error),
         }
     }

@@ -12,9 +12,8 @@ use {
     mosaik_node::Network,
     mosaik_peers::util::{
         inspection::{node, report::MachineReport},
-        report,
+        random_u64, report,
     },
-    mosaik_primitives::Digest,
     mosaik_state::cluster::MachineDescription,
     std::sync::Arc,
     tokio::sync::Notify,
@@ -58,9 +57,7 @@ impl Joining<'_> {
         );
         let (own, overruled) = (build.clone(), config.overruled);
         let adapter = move || {
-            let process =
-                u64::from_le_bytes(*Digest::random().as_bytes().first_chunk().expect("32 bytes"));
-            let replica = Replica::new(own.clone(), member, process, &label)
+            let replica = Replica::new(own.clone(), member, random_u64(), &label)
                 .of_shard(shard)
                 .overruling(overruled);
             let predecessor = predecessor.as_ref().map(|make| (make(), own.types.clone()));
@@ -90,7 +87,7 @@ impl Joining<'_> {
             .join_gated(&gate);
         // If the node still has an earlier member's group, joining has dropped the new adapter,
         // which closes `status`.
-        if status.has_changed().is_err() && !*group.shared().ended.borrow() {
+        if status.has_changed().is_err() && !group.shared().has_ended() {
             let why = "this node's earlier member of the machine is still stopping";
             return Err(Error::Unavailable(why.to_owned()));
         }

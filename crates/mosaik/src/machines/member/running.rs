@@ -157,7 +157,7 @@ impl Running {
 
     /// Returns whether other servers hold a shard, or it is still moving here.
     pub(super) fn is_remote(&self, host: &Host) -> bool {
-        let keeper = self.service.keeper.as_ref().and_then(Weak::upgrade);
+        let keeper = self.service.live_keeper();
         let is_placed =
             |keeper: Arc<Keeper>| keeper.state.borrow().placed(host.group.id()).is_some();
         keeper.is_some_and(is_placed) && (host.group.shared().is_dormant() || host.types().is_err())
@@ -180,7 +180,7 @@ impl Running {
         if host.marker.is_empty() || !host.status.borrow().versions.is_empty() {
             return Ok(());
         }
-        if !host.group.shared().leadership.borrow().online {
+        if !host.group.shared().is_online() {
             return Err(Error::Unavailable("the member has no leader".to_owned()));
         }
         // Earlier builds cannot answer through the log, so check their discovery entries instead.
@@ -248,7 +248,7 @@ impl Running {
         if group.shared().is_dropped() {
             // Wait until the data is erased. A program that exited sooner would stop again at its
             // next start.
-            if let Some(keeper) = self.service.keeper.as_ref().and_then(Weak::upgrade) {
+            if let Some(keeper) = self.service.live_keeper() {
                 drop(keeper.lifecycle.lock().await);
             }
             return Halted::Machine(Stopped::Dropped);

@@ -21,7 +21,7 @@ use {
         discovery::Discovery,
         peer::PeerInfo,
         tickets::{Denial, Policy},
-        util::{PeerId, inspection::node},
+        util::{PeerId, inspection::node, prefix},
     },
     mosaik_primitives::Digest,
     mosaik_state::{
@@ -79,7 +79,7 @@ pub(in crate::machines) async fn check_tickets(
 /// Derives a session or an id that only its `owner` can use.
 fn scoped_to(owner: &[u8], number: u128) -> u128 {
     let digest = Digest::hash(owner).derive(number.to_le_bytes());
-    u128::from_le_bytes(*digest.as_bytes().first_chunk().expect("32 bytes"))
+    u128::from_le_bytes(prefix(&digest))
 }
 
 /// One request, as admission sees it.
@@ -168,10 +168,15 @@ impl request::Request for Incoming<'_> {
 }
 
 impl Service {
+    /// Returns the node's keeper, unless the node is no server or is stopping.
+    pub(super) fn live_keeper(&self) -> Option<Arc<Keeper>> {
+        self.keeper.as_ref()?.upgrade()
+    }
+
     /// Like [`Host::online`], but names the servers of a shard that this one does not hold.
     fn online(&self, host: &Host) -> Result<Types, Error> {
         host.online().map_err(|why| {
-            let keeper = self.keeper.as_ref().and_then(Weak::upgrade);
+            let keeper = self.live_keeper();
             match keeper.and_then(|keeper| keeper.check_keeps(host.group.id()).err()) {
                 Some(elsewhere) => Error::Unavailable(elsewhere.to_string()),
                 None => why,
@@ -256,7 +261,7 @@ impl Service {
         let active = self.online(host)?;
         Ok(match request {
             Request::Pair(glance) => {
-                let keeper = self.keeper.as_ref().and_then(Weak::upgrade);
+                let keeper = self.live_keeper();
                 // Clients must not read the commands between shards.
                 if !keeper
                     .is_some_and(|keeper| client.is_none_or(|client| keeper.is_server(client)))
@@ -316,8 +321,7 @@ impl Service {
     }
 
     fn audit(&self, host: &Host, client: Option<&PeerInfo>, action: core::fmt::Arguments<'_>) {
-        let Some((keeper, client)) = self.keeper.as_ref().and_then(Weak::upgrade).zip(client)
-        else {
+        let Some((keeper, client)) = self.live_keeper().zip(client) else {
             return;
         };
         let name = self.target.label();

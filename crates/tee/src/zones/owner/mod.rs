@@ -331,9 +331,7 @@ fn are_members(reports: &Reports) -> bool {
 
 async fn wait_for_next_poll(deadline: Instant, what: &'static str) -> Result<(), OwnerError> {
     sleep(POLL_INTERVAL).await;
-    (Instant::now() < deadline)
-        .then_some(())
-        .ok_or(OwnerError::Timeout(what))
+    (Instant::now() < deadline).ok_or(OwnerError::Timeout(what))
 }
 
 impl_debug! { Owner { zone: .trust.zone().name(), .. } }
