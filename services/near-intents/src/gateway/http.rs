@@ -338,7 +338,8 @@ async fn read(mut body: Body) -> Result<Option<Vec<u8>>, hyper::Error> {
     Ok((len <= MAX_BODY).then_some(read))
 }
 
-/// Responds with 503 to a client that exceeds the connection limit.
+/// Sends `answer` and closes the connection: 403 to another user of this machine, or 503 to a client that
+/// exceeds the connection limit.
 async fn refuse(stream: TcpStream, permit: OwnedSemaphorePermit, answer: fn() -> Answer) {
     let service = service_fn(move |_: Request<Body>| async move {
         Ok::<_, Infallible>(with_header(answer(), header::CONNECTION, "close"))
