@@ -106,9 +106,5 @@ pub async fn request_vote(data_dir: &Path, charter: &Charter, next: Vec<PeerId>)
             "the group did not order the vote within 30 s; it may or may not count".to_owned()
         }
     };
-    if reason.is_empty() {
-        Ok(())
-    } else {
-        Err(io::Error::other(reason))
-    }
+    reason.is_empty().ok_or_else(|| io::Error::other(reason))
 }

@@ -108,12 +108,8 @@ pub async fn join_corrupt<M: Machine>(
 }
 
 /// A replica skips a command that panics, which needs unwinding.
-const fn check_panic_strategy(unwinds: bool) -> Result<(), JoinError> {
-    if unwinds {
-        Ok(())
-    } else {
-        Err(JoinError::PanicAborts)
-    }
+fn check_panic_strategy(unwinds: bool) -> Result<(), JoinError> {
+    unwinds.ok_or(JoinError::PanicAborts)
 }
 
 async fn start<M: Machine>(

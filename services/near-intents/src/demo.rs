@@ -131,9 +131,5 @@ fn follow(
             }
         }
     }
-    if killed {
-        Ok(())
-    } else {
-        Err("the demo ended before it could kill the leader".into())
-    }
+    Ok(killed.ok_or("the demo ended before it could kill the leader")?)
 }

@@ -24,17 +24,13 @@ impl Nodes {
     /// Creates an empty set of processes, and the receiver for their output.
     pub(crate) fn new() -> (Self, Receiver<OutputLine>) {
         let (sender, receiver) = sync_channel(1000);
-        let network = format!("near-intents-{}", std::process::id());
-        let processes = Vec::new();
-        (
-            Self {
-                network,
-                shared: Vec::new(),
-                processes,
-                sender,
-            },
-            receiver,
-        )
+        let nodes = Self {
+            network: format!("near-intents-{}", std::process::id()),
+            shared: Vec::new(),
+            processes: Vec::new(),
+            sender,
+        };
+        (nodes, receiver)
     }
 
     pub(crate) fn network(&self) -> &str {
@@ -87,11 +83,10 @@ impl Nodes {
     /// Waits for a process to exit, and fails unless it exited successfully.
     pub(crate) fn wait(&mut self, node: usize) -> Result<(), Failure> {
         let (title, child) = &mut self.processes[node];
-        if child.wait()?.success() {
-            Ok(())
-        } else {
-            Err(format!("{title} failed").into())
-        }
+        let status = child.wait()?;
+        status
+            .success()
+            .ok_or_else(|| format!("{title} failed").into())
     }
 }
 

@@ -68,7 +68,7 @@ pub(crate) async fn run(args: InspectArgs) -> Result<(), Failure> {
         outcome = report(&mut watcher, &args) => outcome,
         // A check must reach its verdict even if nobody reads the output.
         () = output::reader_left(), if !args.check => Ok(()),
-        () = interrupted() => if args.watch { Ok(()) } else { Err(Failure::interrupted()) },
+        () = interrupted() => args.watch.ok_or_else(Failure::interrupted),
     };
     watcher.close().await;
     outcome
@@ -186,7 +186,7 @@ fn everything(overview: &Overview, columns: Option<usize>) -> Vec<Line<'static>>
     let table = |section: Section| table_lines(&section.table(overview), limit);
     let mut lagging = sections::flows(&overview.streams, |flow| flow.lag > 0 || flow.lost > 0);
     lagging.truncate(LAGGING_FLOWS);
-    let links = summary::links(overview).map_or_else(Vec::new, |links| {
+    let links = summary::links(overview).map_or_default(|links| {
         text::wrap(&format!("{links} (mosaik inspect peers)").into(), limit)
     });
     paragraphs([

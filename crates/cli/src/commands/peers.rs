@@ -47,7 +47,7 @@ pub(crate) async fn run(args: PeersArgs) -> Result<(), Failure> {
     let outcome = tokio::select! {
         outcome = list(&network, &args) => outcome.map_err(Failure::from),
         () = output::reader_left() => Ok(()),
-        () = interrupted() => if args.watch { Ok(()) } else { Err(Failure::interrupted()) },
+        () = interrupted() => args.watch.ok_or_else(Failure::interrupted),
     };
     network.close().await;
     outcome

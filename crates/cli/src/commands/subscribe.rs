@@ -120,7 +120,7 @@ async fn subscribe(network: &Network, args: &SubArgs) -> Result<(), Failure> {
         () = output.failed() => Ok(()),
         () = interrupted() => {
             let is_done = args.count.is_none() && !args.until_end;
-            if is_done { Ok(()) } else { Err(Failure::interrupted()) }
+            is_done.ok_or_else(Failure::interrupted)
         }
     };
     if args.criteria.is_some() {
@@ -220,9 +220,7 @@ fn verdict(sources: &[Source], until_end: bool) -> Result<(), Failure> {
         }
     };
     let faults: Vec<String> = sources.iter().filter_map(fault).collect();
-    if faults.is_empty() {
-        Ok(())
-    } else {
-        Err(Failure::lost(faults.join("; ")))
-    }
+    faults
+        .is_empty()
+        .ok_or_else(|| Failure::lost(faults.join("; ")))
 }

@@ -209,7 +209,7 @@ impl Board {
         };
         let group = self
             .group_line()
-            .map_or_else(String::new, |group| format!("  {group}"));
+            .map_or_default(|group| format!("  {group}"));
         format!(
             "{:>5.1}s  {known}/{pairs} acquainted  sent {}  delivered {} ({} items/s, {}/s)  \
              rtt {rtt}  {order}{group}",

@@ -121,7 +121,7 @@ pub(super) fn draw(board: &Board, buffer: &mut Buffer) {
     let is_framed = width >= FRAMED.0 && height >= FRAMED.1;
     let mut notes = board
         .group_line()
-        .map_or_else(Vec::new, |text| note(" group  ", &text, width));
+        .map_or_default(|text| note(" group  ", &text, width));
     notes.truncate(height / 4);
     notes.extend(
         note(" map    ", &board.map_line(), width)

@@ -22,7 +22,7 @@ pub(crate) async fn confirm(what: &str) -> Result<(), Failure> {
         let _ = answer.send(read);
     });
     let line = read.await.map_err(Failure::new)??;
-    let agrees = line.trim().eq_ignore_ascii_case("yes").then_some(());
+    let agrees = line.trim().eq_ignore_ascii_case("yes");
     agrees.ok_or_else(|| Failure::new("not confirmed. Nothing was changed"))
 }
 

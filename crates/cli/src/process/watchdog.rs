@@ -102,7 +102,7 @@ impl Watchdog {
         grace: Option<Duration>,
         held: Option<&File>,
     ) -> io::Result<Self> {
-        let grace = grace.map_or_else(String::new, |it| it.as_secs_f64().to_string());
+        let grace = grace.map_or_default(|it| it.as_secs_f64().to_string());
         let (reader, writer) = io::pipe()?;
         let held = held.map(File::try_clone).transpose()?;
         let mut shell = Command::new("/bin/sh");

@@ -52,11 +52,8 @@ impl Verified {
 
     /// Verifies the signature again, for members that do not trust the proposer.
     pub fn check_again(&self) -> Result<(), Refusal> {
-        if self.0.signed.signer(self.0.hash) == Some(self.0.key) {
-            Ok(())
-        } else {
-            Err(Refusal::InvalidSignature)
-        }
+        let signer = self.0.signed.signer(self.0.hash);
+        (signer == Some(self.0.key)).ok_or(Refusal::InvalidSignature)
     }
 
     /// Checks that the verifier contract can parse the message.

@@ -108,11 +108,7 @@ impl Guard {
             None => &self.anybody,
             Some(keys) => keys.get(client).ok_or(Denied::Key)?,
         };
-        if bucket.take(1.0, now) {
-            Ok(())
-        } else {
-            Err(Denied::Rate)
-        }
+        bucket.take(1.0, now).ok_or(Denied::Rate)
     }
 
     /// Returns whether `origin` is a loopback origin or an explicitly allowed one.

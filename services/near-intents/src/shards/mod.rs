@@ -62,7 +62,7 @@ impl Market {
     /// Returns what precedes a line of output about this shard. It is empty for a whole market.
     pub(crate) fn prefix(&self) -> String {
         let name = self.shard_name();
-        name.map_or_else(String::new, |name| format!("shard {name}: "))
+        name.map_or_default(|name| format!("shard {name}: "))
     }
 }
 

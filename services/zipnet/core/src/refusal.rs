@@ -70,6 +70,6 @@ impl Refusal {
 
     /// Fails with this refusal unless `holds`.
     pub(crate) fn unless(self, holds: bool) -> Result<(), Self> {
-        if holds { Ok(()) } else { Err(self) }
+        holds.ok_or(self)
     }
 }

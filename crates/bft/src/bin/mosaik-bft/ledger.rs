@@ -11,14 +11,8 @@ use {
 pub(crate) const SIGNATURE: UniqueId = mosaik::id!("mosaik-bft.ledger");
 
 /// Numbers its entries, and hashes them with their senders. Equal hashes mean one order.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Ledger(u64, Digest);
-
-impl Default for Ledger {
-    fn default() -> Self {
-        Self(0, Digest::zero())
-    }
-}
 
 impl StateMachine for Ledger {
     type Command = Bytes;

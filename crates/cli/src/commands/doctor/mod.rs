@@ -74,11 +74,9 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<(), Failure> {
         diagnosis.write(&mut out)?;
     }
     out.flush()?;
-    if diagnosis.is_healthy {
-        Ok(())
-    } else {
-        Err(Failure::new(diagnosis.conclusion))
-    }
+    diagnosis
+        .is_healthy
+        .ok_or_else(|| Failure::new(diagnosis.conclusion))
 }
 
 #[derive(Clone, Debug)]

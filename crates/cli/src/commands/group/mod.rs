@@ -276,7 +276,7 @@ fn content_text(group: &GroupOverview) -> Option<String> {
         let [depth, claimed, dead] =
             [queue.depth, queue.claimed, queue.dead_letters].map(units::count);
         let oldest = queue.oldest_ms.map(Duration::from_millis).map(units::span);
-        let oldest = oldest.map_or_else(String::new, |age| format!("  oldest {age}"));
+        let oldest = oldest.map_or_default(|age| format!("  oldest {age}"));
         return Some(format!(
             "depth {depth}  claimed {claimed}  dead letters {dead}{oldest}"
         ));

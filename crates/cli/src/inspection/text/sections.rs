@@ -226,9 +226,7 @@ fn groups(overview: &Overview) -> Table {
         })
         .number("DEAD", |g| of_queue(g, |q| faults(q.dead_letters)))
         .text("HELD BY", |g| {
-            g.locks
-                .as_ref()
-                .map_or_else(String::new, |it| names(&it.holders))
+            g.locks.as_ref().map_or_default(|it| names(&it.holders))
         })
         .number("COMMITS/S", |g| known(g.commits_per_s, units::scaled))
         .number("LAG", |g| units::count(g.lag))
@@ -238,9 +236,7 @@ fn groups(overview: &Overview) -> Table {
             of_queue(g, |q| units::count(q.claimed).into())
         })
         .detail("LOCKS HELD", |g| {
-            g.locks
-                .as_ref()
-                .map_or_else(String::new, |it| units::count(it.held))
+            g.locks.as_ref().map_or_default(|it| units::count(it.held))
         })
         .detail("FULL ID", |g| &g.id)
         .detail("SEE", |g| g.pending.get("").map_or("", String::as_str))
