@@ -10,7 +10,7 @@ use {
     mosaik::{Digest, GroupId, PeerId, UniqueId},
     mosaik_toolkit::files,
     serde::{Deserialize, Serialize},
-    std::{fs::File, path::Path, sync::Arc},
+    std::{path::Path, sync::Arc},
 };
 
 /// A group's name, founding validators and state machine. Every validator, observer and client needs
@@ -87,8 +87,7 @@ impl Charter {
     pub fn read(path: impl AsRef<Path>) -> Result<Self, InvalidCharter> {
         let path = path.as_ref();
         let failed = |why: &dyn fmt::Display| InvalidCharter(format!("{}: {why}", path.display()));
-        let text = File::open(path).and_then(|file| files::read_text(file, 1));
-        let text = text.map_err(|error| failed(&error))?;
+        let text = files::read(path, 1).map_err(|error| failed(&error))?;
         text.parse().map_err(|error| failed(&error))
     }
 

@@ -7,6 +7,7 @@ use {
         charter::Charter, group::JoinError, machine::Machine, replica::variants, status::Halt,
     },
     mosaik::{Digest, dynamic::Shape, network::environment::replace_file},
+    mosaik_toolkit::files::if_found,
     std::{
         fs::{self, DirBuilder, File},
         io,
@@ -29,13 +30,10 @@ pub(crate) fn of(data_dir: &Path, charter: &Charter) -> PathBuf {
 pub(crate) fn prepare(data_dir: &Path, charter: &Charter) -> Result<PathBuf, JoinError> {
     let directory = of(data_dir, charter);
     let failed = |error: &dyn core::fmt::Display| Halt::storage(&directory, error);
-    let marker = match fs::read_to_string(directory.join(MARKER)) {
-        Ok(marker) => marker,
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(&error).into()),
-        Err(_) => {
-            create(&directory, charter).map_err(|error| failed(&error))?;
-            return Ok(directory);
-        }
+    let marker = if_found(fs::read_to_string(directory.join(MARKER)));
+    let Some(marker) = marker.map_err(|error| failed(&error))? else {
+        create(&directory, charter).map_err(|error| failed(&error))?;
+        return Ok(directory);
     };
     let stored = marker
         .strip_prefix(FORMAT)
@@ -68,30 +66,28 @@ pub(crate) fn prepare_for<M: Machine>(
 fn check_commands(path: &Path, shape: &Shape) -> Result<(), Halt> {
     let failed = |error: &dyn core::fmt::Display| Halt::storage(path, error);
     let wire = shape.to_marked_wire();
-    match fs::read(path) {
-        Ok(stored) if stored == wire => return Ok(()),
-        Ok(stored) => {
-            let stored = Shape::from_wire(&stored).map_err(|error| failed(&error))?;
-            // The checkpoint refuses a change that the released shapes show.
-            if shape
-                .released()
-                .positional_conflict(stored.released())
-                .is_some()
-            {
-                return Ok(());
-            }
-            if let Some(why) = shape.positional_conflict(&stored) {
-                return Err(Halt::OtherTypes(format!("`Command`: {why}")));
-            }
-            if let Some(name) = variants::unnoticed(shape, &stored) {
-                return Err(Halt::OtherTypes(format!(
-                    "`Command`: the group would not notice the new variant `{name}`. Add it to the \
-                     top-level enum, with a name that no other enum has at that position"
-                )));
-            }
+    if let Some(stored) = if_found(fs::read(path)).map_err(|error| failed(&error))? {
+        if stored == wire {
+            return Ok(());
         }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => return Err(failed(&error)),
+        let stored = Shape::from_wire(&stored).map_err(|error| failed(&error))?;
+        // The checkpoint refuses a change that the released shapes show.
+        if shape
+            .released()
+            .positional_conflict(stored.released())
+            .is_some()
+        {
+            return Ok(());
+        }
+        if let Some(why) = shape.positional_conflict(&stored) {
+            return Err(Halt::OtherTypes(format!("`Command`: {why}")));
+        }
+        if let Some(name) = variants::unnoticed(shape, &stored) {
+            return Err(Halt::OtherTypes(format!(
+                "`Command`: the group would not notice the new variant `{name}`. Add it to the \
+                 top-level enum, with a name that no other enum has at that position"
+            )));
+        }
     }
     replace_file(path, &wire).map_err(|error| failed(&error))
 }

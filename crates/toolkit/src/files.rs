@@ -3,8 +3,9 @@
 use {
     mosaik::{network::environment::sync_parent, primitives::text},
     std::{
-        fs::OpenOptions,
-        io::{Error, Read, Result, Write},
+        fmt::Display,
+        fs::{File, OpenOptions},
+        io::{Error, ErrorKind, Read, Result, Write},
         path::Path,
     },
 };
@@ -19,6 +20,24 @@ pub fn read_text(from: impl Read, max_mib: u64) -> Result<String> {
         )));
     }
     Ok(text::decode(&bytes)?)
+}
+
+/// Like [`read_text`], for the file at `path`.
+pub fn read(path: &Path, max_mib: u64) -> Result<String> {
+    read_text(File::open(path)?, max_mib)
+}
+
+/// Returns a function that puts `path` before an error's message.
+pub fn at<E: Display>(path: &Path) -> impl Fn(E) -> String {
+    move |error| format!("{}: {error}", path.display())
+}
+
+/// Turns the error for a missing file into `None`.
+pub fn if_found<T>(result: Result<T>) -> Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
 }
 
 /// Writes a file that must not exist yet. On Unix, only the owner can read a secret one.

@@ -15,7 +15,7 @@ use {
         collections::BTreeSet,
         ffi::OsString,
         net::{SocketAddr, UdpSocket},
-        path::PathBuf,
+        path::{Path, PathBuf},
     },
 };
 
@@ -149,6 +149,15 @@ pub fn builder(
     } else {
         builder.with_relay_mode(RelayMode::custom(relays))
     }
+}
+
+/// Returns the id of the node with this data directory, and creates the directory if necessary.
+pub async fn id_in(data_dir: &Path, network: &str) -> Result<PeerId, Error> {
+    let builder = Network::builder(network).with_preset(Preset::Isolated);
+    let network = Box::pin(builder.with_data_dir(data_dir).build()).await?;
+    let id = network.local().id();
+    network.close().await;
+    Ok(id)
 }
 
 /// Validates a `host:port` address for [`tokio::net::lookup_host`].

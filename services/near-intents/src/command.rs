@@ -10,8 +10,12 @@ use {
     },
     clap::{Parser, Subcommand},
     mosaik::futures::future::OptionFuture,
-    mosaik_toolkit::{logging, process::stdin_closed},
-    std::{io::Write, path::PathBuf, process::ExitCode, time::Duration},
+    mosaik_toolkit::{
+        logging,
+        process::stdin_closed,
+        program::{failure_code, print_line},
+    },
+    std::{path::PathBuf, process::ExitCode, time::Duration},
 };
 
 /// Trades on NEAR Intents without a central relay.
@@ -126,8 +130,7 @@ pub async fn main() -> ExitCode {
             #[cfg(feature = "byzantine")]
             Role::Founding(command) => command.run().await,
             Role::AuctioneerKey { group_secret } => {
-                let key = AuctioneerKey::of(&node::read_secret(&group_secret)?);
-                Ok(writeln!(std::io::stdout(), "{key}")?)
+                print_line(AuctioneerKey::of(&node::read_secret(&group_secret)?))
             }
             Role::Solver { node, name } => solver::run(&node, &name).await,
             Role::Relayer { node, relayer } => relayer::run(&node, &relayer).await,
@@ -150,10 +153,7 @@ pub async fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
             eprintln!("{why}");
-            let is_usage = why
-                .downcast_ref()
-                .is_some_and(mosaik_toolkit::network::is_usage);
-            ExitCode::from(if is_usage { 2 } else { 1 })
+            failure_code(why.downcast_ref())
         }
     }
 }

@@ -3,15 +3,14 @@
 use {
     crate::Failure,
     mosaik::network::environment::check_private,
-    mosaik_toolkit::files::read_text,
-    std::{fmt::Display, fs::File, path::Path},
+    mosaik_toolkit::files,
+    std::{fmt::Display, path::Path},
 };
 
 const MAX_FILE_MIB: u64 = 16;
 
 pub(crate) fn read(what: &str, path: &Path) -> Result<String, Failure> {
-    let text = File::open(path).and_then(|file| read_text(file, MAX_FILE_MIB));
-    text.map_err(|why| problem(what, path, why))
+    files::read(path, MAX_FILE_MIB).map_err(|why| problem(what, path, why))
 }
 
 /// Like [`read`], but refuses a file that every user of the machine can reach.

@@ -2,62 +2,34 @@
 
 use {
     crate::{council::Council, market::Market},
-    mosaik::{Digest, Network, inspect},
+    mosaik::{Network, inspect},
+    mosaik_toolkit::problems::{Kind, subject},
     parking_lot::Mutex,
     std::{sync::Arc, time::Duration},
 };
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The README lists these.
-#[derive(Clone, Copy)]
-pub(crate) enum Kind {
-    MissingRelayer,
-    UnreadableChain,
-    IdleRelayer,
-    UnavailableShard,
-    #[cfg(feature = "byzantine")]
-    TicketNotAccepted,
-}
-
-impl Kind {
-    pub(crate) fn problem(self, subject: inspect::Subject, detail: String) -> inspect::Problem {
-        let (kind, is_error, remedy) = match self {
-            Self::MissingRelayer => (
-                "missing relayer",
-                true,
-                "Start a relayer with the same network, --config and --group-secret.",
-            ),
-            Self::UnreadableChain => ("unreadable chain", true, "Check the relayers' RPC servers."),
-            Self::IdleRelayer => (
-                "idle relayer",
-                false,
-                "Check this node's RPC servers, and its keys' balances.",
-            ),
-            Self::UnavailableShard => (
-                "unavailable shard",
-                true,
-                "Restart the auctioneers that held the shard, with their data directories.",
-            ),
-            #[cfg(feature = "byzantine")]
-            Self::TicketNotAccepted => (
-                "ticket not accepted",
-                false,
-                "Check the ticket's peer and expiry, and the auctioneers' `tickets.gateways`.",
-            ),
-        };
-        let mut problem = inspect::Problem::default();
-        (problem.kind, problem.remedy) = (kind.to_owned(), remedy.to_owned());
-        (problem.is_error, problem.subject, problem.detail) = (is_error, subject, detail);
-        problem
-    }
-}
-
-pub(crate) fn subject(id: Digest, name: &str) -> inspect::Subject {
-    let mut subject = inspect::Subject::default();
-    (subject.id, subject.name) = (id, name.to_owned());
-    subject
-}
+// The README lists these.
+const MISSING_RELAYER: Kind = Kind::error(
+    "missing relayer",
+    "Start a relayer with the same network, --config and --group-secret.",
+);
+pub(crate) const UNREADABLE_CHAIN: Kind =
+    Kind::error("unreadable chain", "Check the relayers' RPC servers.");
+pub(crate) const IDLE_RELAYER: Kind = Kind::warning(
+    "idle relayer",
+    "Check this node's RPC servers, and its keys' balances.",
+);
+pub(crate) const UNAVAILABLE_SHARD: Kind = Kind::error(
+    "unavailable shard",
+    "Restart the auctioneers that held the shard, with their data directories.",
+);
+#[cfg(feature = "byzantine")]
+pub(crate) const TICKET_NOT_ACCEPTED: Kind = Kind::warning(
+    "ticket not accepted",
+    "Check the ticket's peer and expiry, and the auctioneers' `tickets.gateways`.",
+);
 
 impl Market {
     pub(crate) fn subject(&self) -> inspect::Subject {
@@ -87,13 +59,13 @@ pub(crate) fn watch(network: &Network, council: Council) -> impl Future<Output =
                 if misses == 2 {
                     eprintln!("warning: {}{why}", council.market.prefix());
                 }
-                problems.push(Kind::MissingRelayer.problem(subject.clone(), why.to_string()));
+                problems.push(MISSING_RELAYER.problem(subject.clone(), why.to_string()));
             }
             // If the query fails, the group reports a problem of its own.
             if let Ok(overview) = council.overview(0).await
                 && let Some(why) = overview.chain.and_then(|chain| chain.trouble)
             {
-                problems.push(Kind::UnreadableChain.problem(subject.clone(), why));
+                problems.push(UNREADABLE_CHAIN.problem(subject.clone(), why));
             }
             *current.lock() = problems;
         }

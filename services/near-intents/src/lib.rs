@@ -81,8 +81,7 @@ pub use {
     },
 };
 
-/// An error that is only displayed, never matched on.
-type Failure = Box<dyn std::error::Error + Send + Sync>;
+use mosaik_toolkit::program::Failure;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

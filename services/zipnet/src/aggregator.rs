@@ -5,7 +5,7 @@ use {
         Error, Role, Untyped,
         follower::{Follower, describe},
         meter::Meter,
-        problem::{Board, Kind, Problem},
+        problem::{self, Board, Problem},
         service::{Service, ServiceHandles, ServiceServer},
     },
     core::{fmt, time::Duration},
@@ -106,7 +106,7 @@ impl Shared {
         let mut follower = Follower::new(handles.headers(), board);
         let committee = handles.fold();
         let problem = Arc::new(parking_lot::Mutex::new(
-            board.problem(Kind::UNSENT_ENVELOPES),
+            board.problem(problem::UNSENT_ENVELOPES),
         ));
         let mut forwarding: Option<(u64, AbortOnDropHandle<()>)> = None;
         loop {

@@ -3,7 +3,7 @@
 use {
     crate::{
         Error,
-        problem::{Board, Kind, Problem},
+        problem::{self, Board, Problem},
         service::TIMEOUT,
     },
     core::time::Duration,
@@ -29,7 +29,7 @@ impl Follower {
             caller,
             answers: None,
             first: None,
-            outage: board.problem(Kind::NO_COMMITTEE),
+            outage: board.problem(problem::NO_COMMITTEE),
         }
     }
 

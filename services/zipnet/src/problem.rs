@@ -4,6 +4,7 @@ use {
     crate::Untyped,
     core::{any::Any, fmt::Display, time::Duration},
     mosaik::{Network, inspect},
+    mosaik_toolkit::problems::{Kind, subject},
     parking_lot::Mutex,
     std::sync::{Arc, Weak},
     tokio::time::Instant,
@@ -15,53 +16,29 @@ pub(crate) const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 /// A problem that is no longer noted may have ended without a chance to clear it.
 const LIFETIME: Duration = Duration::from_secs(80);
 
-/// The README lists these. None depends on whether a client has a message.
-#[derive(Clone, Copy)]
-pub(crate) struct Kind {
-    name: &'static str,
-    is_error: bool,
-    remedy: &'static str,
-}
-
-impl Kind {
-    pub(crate) const NO_COMMITTEE: Self = Self::error(
-        "no committee",
-        "Start a majority of the servers, with the same file and committee secret.",
-    );
-    pub(crate) const PAUSED_ROUNDS: Self = Self::error(
-        "paused rounds",
-        "Start the missing servers or clients, or finish the succession.",
-    );
-    pub(crate) const UNSENT_ENVELOPES: Self = Self::error(
-        "unsent envelopes",
-        "Check that an aggregator runs, and that it reaches the servers.",
-    );
-    pub(crate) const FORKED_HISTORY: Self = Self::error(
-        "forked history",
-        "Restart this server only if the log was rolled back on purpose.",
-    );
-    pub(crate) const MISSED_ROUNDS: Self = Self::warning(
-        "missed rounds",
-        "If rounds are not paused, check this client's link, or raise `round_deadline_ms` in a successor.",
-    );
-    pub(crate) const FUTURE_ROUND: Self =
-        Self::warning("future round", "Wait, or start at an earlier round.");
-
-    const fn error(name: &'static str, remedy: &'static str) -> Self {
-        Self {
-            name,
-            is_error: true,
-            remedy,
-        }
-    }
-
-    const fn warning(name: &'static str, remedy: &'static str) -> Self {
-        Self {
-            is_error: false,
-            ..Self::error(name, remedy)
-        }
-    }
-}
+// The README lists these. None depends on whether a client has a message.
+pub(crate) const NO_COMMITTEE: Kind = Kind::error(
+    "no committee",
+    "Start a majority of the servers, with the same file and committee secret.",
+);
+pub(crate) const PAUSED_ROUNDS: Kind = Kind::error(
+    "paused rounds",
+    "Start the missing servers or clients, or finish the succession.",
+);
+pub(crate) const UNSENT_ENVELOPES: Kind = Kind::error(
+    "unsent envelopes",
+    "Check that an aggregator runs, and that it reaches the servers.",
+);
+pub(crate) const FORKED_HISTORY: Kind = Kind::error(
+    "forked history",
+    "Restart this server only if the log was rolled back on purpose.",
+);
+pub(crate) const MISSED_ROUNDS: Kind = Kind::warning(
+    "missed rounds",
+    "If rounds are not paused, check this client's link, or raise `round_deadline_ms` in a successor.",
+);
+pub(crate) const FUTURE_ROUND: Kind =
+    Kind::warning("future round", "Wait, or start at an earlier round.");
 
 /// A problem, and when it was last noted.
 type Shown = Mutex<Option<(inspect::Problem, Instant)>>;
@@ -74,6 +51,10 @@ pub(crate) struct Board {
     _source: Arc<dyn Any + Send + Sync>,
 }
 
+fn subject_of(deployment: &Untyped) -> inspect::Subject {
+    subject(deployment.deployment_id(), deployment.config.name())
+}
+
 impl Board {
     pub(crate) fn new(network: &Network, deployment: &Untyped) -> Self {
         let problems = Arc::<Mutex<Vec<Weak<Shown>>>>::default();
@@ -84,27 +65,24 @@ impl Board {
             let current = shown.filter(|(_, noted)| noted.elapsed() < LIFETIME);
             report.problems.extend(current.map(|(problem, _)| problem));
         });
-        let subject = inspect::Subject::default();
         Self {
-            subject,
+            subject: subject_of(deployment),
             problems,
             _source: source,
         }
-        .about(deployment)
     }
 
     /// Returns a board whose new problems name another deployment, such as a successor.
     pub(crate) fn about(&self, deployment: &Untyped) -> Self {
-        let mut board = self.clone();
-        board.subject.id = deployment.deployment_id();
-        deployment.config.name().clone_into(&mut board.subject.name);
-        board
+        Self {
+            subject: subject_of(deployment),
+            ..self.clone()
+        }
     }
 
     pub(crate) fn problem(&self, kind: Kind) -> Problem {
-        let (mut template, shown) = (inspect::Problem::default(), Arc::default());
-        (template.kind, template.remedy) = (kind.name.to_owned(), kind.remedy.to_owned());
-        (template.is_error, template.subject) = (kind.is_error, self.subject.clone());
+        let template = kind.problem(self.subject.clone(), String::new());
+        let shown = Arc::default();
         let mut problems = self.problems.lock();
         problems.retain(|it| it.strong_count() > 0);
         problems.push(Arc::downgrade(&shown));

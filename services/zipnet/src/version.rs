@@ -6,7 +6,7 @@ use {
         config::{SafeResends, Settings},
         follower::Follower,
         meter::Meter,
-        problem::{Board, Kind, Problem},
+        problem::{self, Board, Problem},
         service::{Service, ServiceHandles},
     },
     bytes::Bytes,
@@ -113,7 +113,7 @@ impl Version {
             handles,
             stalled: Duration::ZERO,
             doubts: 0,
-            problem: board.problem(Kind::FUTURE_ROUND),
+            problem: board.problem(problem::FUTURE_ROUND),
             board,
         }
     }

@@ -3,19 +3,13 @@
 use {
     super::location::{Listing, Mode},
     mosaik::Digest,
+    mosaik_toolkit::files::if_found,
     std::{
         fs::{self, DirBuilder, File, OpenOptions},
         io::{self, Read, Write},
         path::Path,
     },
 };
-
-pub(super) fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        result => result.map(Some),
-    }
-}
 
 pub(super) fn sync(directory: &Path) -> io::Result<()> {
     if cfg!(unix) {

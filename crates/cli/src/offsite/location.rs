@@ -8,6 +8,7 @@ use {
     bytes::Bytes,
     core::{error::Error, fmt},
     mosaik::futures::TryStreamExt,
+    mosaik_toolkit::files::if_found,
     object_store::{ObjectStore, ObjectStoreExt, PutMode},
     std::{
         collections::BTreeMap,
@@ -178,7 +179,7 @@ impl Location {
     ) -> Result<T, Failure> {
         let (root, path) = (root.to_owned(), root.join(name));
         // A volume that has failed to mount must not look like a location without a cluster.
-        let checked = move || match directory::if_found(fs::metadata(root))? {
+        let checked = move || match if_found(fs::metadata(root))? {
             Some(_) => work(&path),
             None => Err(io::Error::other(
                 "the directory does not exist; create or mount it",
@@ -306,7 +307,7 @@ impl Location {
         match &self.store {
             Store::Directory(root) => {
                 self.on_disk("delete", root, name, |path| {
-                    directory::if_found(if path.is_dir() {
+                    if_found(if path.is_dir() {
                         fs::remove_dir(path)
                     } else {
                         fs::remove_file(path)

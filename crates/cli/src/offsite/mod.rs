@@ -32,6 +32,7 @@ use {
             environment,
         },
     },
+    mosaik_toolkit::files::if_found,
     sealing::PublicKey,
     std::{
         fs, io,
@@ -179,7 +180,7 @@ async fn remove(path: PathBuf) -> Result<(), Failure> {
         } else {
             fs::remove_file(&path)
         };
-        directory::if_found(removed)
+        if_found(removed)
             .map(drop)
             .map_err(|error| in_file(&path, error))
     })

@@ -22,6 +22,7 @@ use {
         keepers::verify_backup,
         network::control,
     },
+    mosaik_toolkit::files::if_found,
     std::{fs, io::Write, path::Path, sync::Arc},
     tokio::time::{Instant, sleep},
 };
@@ -213,7 +214,7 @@ pub(super) async fn install(data_dir: &Path) -> Result<(), Failure> {
         if !is_waiting(&data_dir) || has_store(&data_dir) && !control::discard_unused(&data_dir)? {
             return Ok(());
         }
-        directory::if_found(fs::remove_file(data_dir.join(TENTATIVE)))?;
+        if_found(fs::remove_file(data_dir.join(TENTATIVE)))?;
         let listing = directory::list(&restored)?;
         let names = listing
             .folders

@@ -2,6 +2,7 @@
 //! may take none, one or two.
 
 use {
+    mosaik_toolkit::text::{escape, is_unsafe},
     ratatui::{
         backend::IntoCrossterm,
         crossterm::style::ContentStyle,
@@ -13,21 +14,7 @@ use {
 
 /// Escapes the characters with which text could control the terminal or reorder the rest of a line.
 pub(crate) fn safe(text: &str) -> Cow<'_, str> {
-    let is_unsafe = |letter: char| {
-        letter.is_control() || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-    };
-    if !text.contains(is_unsafe) {
-        return text.into();
-    }
-    let mut escaped = String::new();
-    for letter in text.chars() {
-        if is_unsafe(letter) {
-            escaped.extend(letter.escape_default());
-        } else {
-            escaped.push(letter);
-        }
-    }
-    escaped.into()
+    escape(text, is_unsafe)
 }
 
 pub(crate) fn width(text: &str) -> usize {

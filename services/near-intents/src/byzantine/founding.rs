@@ -2,9 +2,13 @@
 
 use {
     crate::{Failure, config},
-    mosaik::{Network, PeerId, network::Preset},
+    mosaik::PeerId,
     mosaik_bft::Charter,
-    std::{io::Write, path::PathBuf},
+    mosaik_toolkit::{
+        network::{id_in, parse_peer_id},
+        program::print_line,
+    },
+    std::path::PathBuf,
 };
 
 #[derive(Debug, clap::Subcommand)]
@@ -23,21 +27,15 @@ pub(crate) enum Founding {
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
         /// The ids of the 4 to 16 auctioneers
-        #[arg(required = true, value_name = "ID", value_parser = mosaik_toolkit::network::parse_peer_id)]
+        #[arg(required = true, value_name = "ID", value_parser = parse_peer_id)]
         auctioneers: Vec<PeerId>,
     },
 }
 
 impl Founding {
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        let line = match self {
-            Self::Id { network, data_dir } => {
-                let builder = Network::builder(network.as_str()).with_preset(Preset::Isolated);
-                let network = Box::pin(builder.with_data_dir(data_dir).build()).await?;
-                let id = network.local().id();
-                network.close().await;
-                id.to_string()
-            }
+        match self {
+            Self::Id { network, data_dir } => print_line(id_in(&data_dir, &network).await?),
             Self::Charter {
                 config,
                 auctioneers,
@@ -46,9 +44,8 @@ impl Founding {
                 let name = market.name.as_ref().filter(|_| market.charter.is_some());
                 let name =
                     name.ok_or("add `charter = \"charter.json\"` to the configuration first")?;
-                Charter::new(name, auctioneers, market.signature())?.to_string()
+                print_line(Charter::new(name, auctioneers, market.signature())?)
             }
-        };
-        Ok(writeln!(std::io::stdout(), "{line}")?)
+        }
     }
 }

@@ -3,12 +3,13 @@
 use {
     super::{Host, machine::Guarded},
     crate::{
-        health::{self, Kind},
+        health::{TICKET_NOT_ACCEPTED, UNREADABLE_CHAIN},
         machine::{Question, Reply},
     },
     core::any::Any,
     mosaik::{Network, inspect, tickets::Jwt},
     mosaik_bft::{Group, Problem},
+    mosaik_toolkit::problems,
     std::{
         mem::discriminant,
         sync::{Arc, Weak},
@@ -26,7 +27,7 @@ pub(crate) type Inspected = Arc<dyn Any + Send + Sync>;
 /// Names the market in problems.
 pub(crate) fn subject(group: &Group<Guarded>) -> inspect::Subject {
     let charter = group.charter();
-    health::subject(charter.id(), charter.name())
+    problems::subject(charter.id(), charter.name())
 }
 
 /// Watches a replica for as long as the returned value lives.
@@ -43,13 +44,13 @@ pub(super) fn watch(network: &Network, group: &Arc<Group<Guarded>>, host: Host) 
         if let Some(why) = chain_trouble(&group) {
             report
                 .problems
-                .push(Kind::UnreadableChain.problem(subject(&group), why));
+                .push(UNREADABLE_CHAIN.problem(subject(&group), why));
         }
         if ticket.counts(&group) == Some(false) {
             let detail = NOT_ACCEPTED.to_owned();
             report
                 .problems
-                .push(Kind::TicketNotAccepted.problem(subject(&group), detail));
+                .push(TICKET_NOT_ACCEPTED.problem(subject(&group), detail));
         }
     })
 }

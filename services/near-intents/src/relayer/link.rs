@@ -9,7 +9,7 @@ use {
         Failure,
         council::Council,
         failures::FailureLog,
-        health::Kind,
+        health::IDLE_RELAYER,
         market::Market,
         near::{Block, Contract, Rpc, RpcError},
     },
@@ -89,7 +89,7 @@ pub(super) fn inspect(
 ) -> impl Sized + use<> {
     network.extend_reports(move |report| {
         let trouble = links.iter().find_map(|link| link.trouble());
-        let problem = trouble.map(|why| Kind::IdleRelayer.problem(subject.clone(), why));
+        let problem = trouble.map(|why| IDLE_RELAYER.problem(subject.clone(), why));
         report.problems.extend(problem);
     })
 }

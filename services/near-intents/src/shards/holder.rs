@@ -15,7 +15,7 @@ use {
         auctioneer::Services,
         council::Council,
         failures::FailureLog,
-        health::Kind,
+        health::UNAVAILABLE_SHARD,
         machine::{Machine, Seat},
         market::Market,
         node,
@@ -192,7 +192,7 @@ impl Holder<'_> {
             let outage = leader_seen.lock().elapsed();
             if outage >= LEADERLESS_TIMEOUT {
                 let detail = format!("the shard has had no leader for {} s", outage.as_secs());
-                let problem = Kind::UnavailableShard.problem(subject.clone(), detail);
+                let problem = UNAVAILABLE_SHARD.problem(subject.clone(), detail);
                 report.problems.push(problem);
             }
         })

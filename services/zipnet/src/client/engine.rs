@@ -9,7 +9,7 @@ use {
         Error, Outcome, Role, Untyped,
         follower::{Follower, describe, why_paused},
         meter::Meter,
-        problem::{Kind, Problem},
+        problem::{self, Problem},
         service::{Service, TIMEOUT},
         version::Version,
     },
@@ -98,9 +98,9 @@ pub(super) async fn join(network: &Network, deployment: &Untyped) -> Result<Arc<
     drop(running);
     let (params, attempts) = (Arc::clone(&version.params), deployment.config.attempts());
     let mut engine = Engine {
-        problem: version.board.problem(Kind::PAUSED_ROUNDS),
-        exclusion: version.board.problem(Kind::MISSED_ROUNDS),
-        send_problem: Arc::new(Mutex::new(version.board.problem(Kind::UNSENT_ENVELOPES))),
+        problem: version.board.problem(problem::PAUSED_ROUNDS),
+        exclusion: version.board.problem(problem::MISSED_ROUNDS),
+        send_problem: Arc::new(Mutex::new(version.board.problem(problem::UNSENT_ENVELOPES))),
         meter: Meter::new(&params, Role::Client),
         client: Client::new(params, *node.1.as_bytes(), attempts, crate::entropy()),
         entropy: crate::entropy(),

@@ -4,6 +4,7 @@ use {
     super::syntax,
     core::time::Duration,
     mosaik::{Network, futures::FutureExt, tickets::Revocations},
+    mosaik_toolkit::files::at,
     std::path::PathBuf,
 };
 
@@ -54,6 +55,6 @@ impl RevocationFile {
     fn apply(&self, read: &Result<String, String>) -> Result<(), String> {
         let entries = Revocations::parse(read.as_ref()?);
         let replaced = entries.and_then(|entries| self.list.replace(entries));
-        replaced.map_err(|why| format!("{}: {why}", self.path.display()))
+        replaced.map_err(at(&self.path))
     }
 }

@@ -3,8 +3,11 @@
 use {
     core::str::FromStr,
     mosaik::PeerId,
-    mosaik_toolkit::files::read_text,
-    std::{fs::File, path::Path},
+    mosaik_toolkit::{
+        files::{self, at},
+        text::{escape, is_unsafe},
+    },
+    std::path::Path,
 };
 
 /// The `message_type` of deployments whose messages are lines of text.
@@ -14,8 +17,7 @@ const MAX_FILE_MIB: u64 = 1;
 
 /// Reads a small file in UTF-8, or in UTF-16 with a byte-order mark.
 pub fn read_file(path: &Path) -> Result<String, String> {
-    let text = File::open(path).and_then(|file| read_text(file, MAX_FILE_MIB));
-    text.map_err(|why| format!("{}: {why}", path.display()))
+    files::read(path, MAX_FILE_MIB).map_err(at(path))
 }
 
 pub fn from_hex(text: &str) -> Option<Vec<u8>> {
@@ -26,16 +28,7 @@ pub fn from_hex(text: &str) -> Option<Vec<u8>> {
 
 /// Escapes the characters that could control a terminal, break the line or reorder it.
 pub fn printable(text: &str) -> String {
-    let mut shown = String::with_capacity(text.len());
-    for character in text.chars() {
-        let reorders = matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-        if character != '\t' && character.is_control() || reorders {
-            shown.extend(character.escape_default());
-        } else {
-            shown.push(character);
-        }
-    }
-    shown
+    escape(text, |letter| letter != '\t' && is_unsafe(letter)).into_owned()
 }
 
 #[derive(Clone)]

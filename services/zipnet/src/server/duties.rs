@@ -4,7 +4,7 @@ use {
     super::Shared,
     crate::{
         follower::why_paused,
-        problem::{Board, Kind, Problem, WARNING_INTERVAL},
+        problem::{self, Board, Problem, WARNING_INTERVAL},
     },
     bytes::Bytes,
     core::time::Duration,
@@ -35,9 +35,9 @@ impl Reported {
         Self {
             round: None,
             successor: None,
-            outage: board.problem(Kind::NO_COMMITTEE),
-            pause: board.problem(Kind::PAUSED_ROUNDS),
-            fork: board.problem(Kind::FORKED_HISTORY),
+            outage: board.problem(problem::NO_COMMITTEE),
+            pause: board.problem(problem::PAUSED_ROUNDS),
+            fork: board.problem(problem::FORKED_HISTORY),
             next_garbled_warning: None,
         }
     }

@@ -5,16 +5,14 @@ mod cluster;
 mod demo;
 mod ledger;
 mod operate;
-mod output;
 mod receipts;
 
 use {
     clap::{Parser, Subcommand},
     core::time::Duration,
+    mosaik_toolkit::program::{Failure, failure_code},
     std::process::ExitCode,
 };
-
-type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// Creates, runs and changes groups that tolerate lying validators.
 #[derive(Debug, Parser)]
@@ -59,16 +57,13 @@ async fn main() -> ExitCode {
     // Dropping the future on a signal stops the children and removes their data.
     let outcome = tokio::select! {
         outcome = running => outcome,
-        () = mosaik::shutdown_signal() => if is_service { Ok(()) } else { Err("interrupted".into()) },
+        () = mosaik::shutdown_signal() => is_service.ok_or_else(|| "interrupted".into()),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             mosaik_toolkit::eprintln!("mosaik-bft: {error}");
-            let is_usage = error
-                .downcast_ref()
-                .is_some_and(mosaik_toolkit::network::is_usage);
-            ExitCode::from(if is_usage { 2 } else { 1 })
+            failure_code(error.downcast_ref())
         }
     }
 }

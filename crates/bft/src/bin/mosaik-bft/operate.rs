@@ -4,18 +4,22 @@ use {
     crate::{
         Failure,
         ledger::{self, Ledger},
-        output::{at, say},
         receipts,
     },
     core::time::Duration,
     mosaik::{
         Network, PeerId,
-        network::{NetworkBuilder, Preset, environment::replace_public_file},
+        network::{
+            NetworkBuilder,
+            environment::{DATA_DIR, IDENTITY, IDENTITY_FILE, replace_public_file},
+        },
     },
     mosaik_bft::{Charter, Client, Group, Problem, Seal},
     mosaik_toolkit::{
         eprintln,
-        network::{Access, parse_peer_id},
+        files::at,
+        network::{Access, id_in, parse_peer_id},
+        program::print_line,
     },
     std::{
         fs,
@@ -32,8 +36,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long `update` waits for elected validators to take over.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Any of these gives a node an identity that outlasts its process.
-const IDENTITY_VARIABLES: [&str; 3] =
-    ["MOSAIK_IDENTITY", "MOSAIK_IDENTITY_FILE", "MOSAIK_DATA_DIR"];
+const IDENTITY_VARIABLES: [&str; 3] = [IDENTITY, IDENTITY_FILE, DATA_DIR];
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Target {
@@ -148,19 +151,14 @@ impl Command {
 
     pub(crate) async fn run(self) -> Result<(), Failure> {
         match self {
-            Self::Id { network, data_dir } => {
-                let builder = Network::builder(network.as_str()).with_preset(Preset::Isolated);
-                let network = builder.with_data_dir(data_dir).build().await?;
-                say(network.local().id())?;
-                network.close().await;
-            }
+            Self::Id { network, data_dir } => print_line(id_in(&data_dir, &network).await?)?,
             Self::Create {
                 name,
                 founders,
                 signature,
             } => {
                 let signature = signature.as_deref().map_or(ledger::SIGNATURE, Into::into);
-                say(Charter::new(&name, founders, signature)?)?;
+                print_line(Charter::new(&name, founders, signature)?)?;
             }
             Self::Run {
                 target,
@@ -201,7 +199,7 @@ impl Command {
                     Seal::None
                 };
                 let receipt = client.execute_sealed(text.into(), seal).await?;
-                say(receipts::describe(&receipt)?)?;
+                print_line(receipts::describe(&receipt)?)?;
                 if let Some(path) = path {
                     receipts::save(&receipt, &path)?;
                 }
@@ -220,7 +218,7 @@ impl Command {
                 let is_changing = wait_for_change(&client).await;
                 let charter = client.charter();
                 replace_public_file(&path, format!("{charter}\n").as_bytes()).map_err(at(&path))?;
-                charter.validators().iter().try_for_each(say)?;
+                charter.validators().iter().try_for_each(print_line)?;
                 network.close().await;
                 if is_changing {
                     return Err("these are still the validators, because the elected ones have not taken over \
@@ -233,7 +231,7 @@ impl Command {
                 data_dir,
             } => {
                 mosaik_bft::request_vote(&data_dir, &Charter::read(charter)?, validators).await?;
-                say("the vote counts")?;
+                print_line("the vote counts")?;
             }
         }
         Ok(())

@@ -1,13 +1,13 @@
 //! Saves and verifies the receipts of a ledger's entries.
 
 use {
-    crate::{
-        Failure,
-        output::{at, say},
-    },
+    crate::Failure,
     mosaik::{Bytes, Digest, network::environment::check_private},
     mosaik_bft::{Charter, CommandsError},
-    mosaik_toolkit::files,
+    mosaik_toolkit::{
+        files::{self, at},
+        program::print_line,
+    },
     std::{
         fs::{self, File},
         io::Read,
@@ -54,8 +54,7 @@ pub(crate) fn describe(receipt: &Receipt) -> Result<String, Failure> {
 
 fn read_opening_key(path: &Path) -> Result<[u8; 32], Failure> {
     check_private(path).map_err(at(path))?;
-    let text = File::open(path).and_then(|file| files::read_text(file, 1));
-    let key = Digest::from_hex(text.map_err(at(path))?.trim());
+    let key = Digest::from_hex(files::read(path, 1).map_err(at(path))?.trim());
     let key = key.ok_or("an opening key has 64 hexadecimal digits");
     Ok(*key.map_err(at(path))?.as_bytes())
 }
@@ -85,15 +84,15 @@ pub(crate) fn verify(
         Err(CommandsError::Sealed) => None,
         entries => Some(entries?),
     };
-    say(describe(&receipt)?)?;
+    print_line(describe(&receipt)?)?;
     let entries = entries.ok_or(
         "sealed: cannot tell what was notarised, or whether this is only a query; pass --opening-key",
     )?;
     entries
         .iter()
         .try_for_each(|entry| match str::from_utf8(entry) {
-            Ok(text) => say(format_args!("notarised: {text:?}")),
-            Err(_) => say(format_args!(
+            Ok(text) => print_line(format_args!("notarised: {text:?}")),
+            Err(_) => print_line(format_args!(
                 "notarised, in hexadecimal: {}",
                 hex::encode(entry)
             )),

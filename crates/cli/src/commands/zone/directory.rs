@@ -13,6 +13,7 @@ use {
         tdx::{CollateralStore, TrustAnchor},
         zones::{Grace, Manifest, ManifestError, OwnerSecret, Rules, Zone},
     },
+    mosaik_toolkit::files::if_found,
     serde::{Deserialize, Serialize},
     std::{
         fs,
@@ -51,10 +52,8 @@ impl Owned {
         let secret = read_secret(&directory.join(KEY))?;
         let mut zone = Zone::named(name, secret.public());
         let path = directory.join(TEST_ROOT);
-        match fs::read(&path) {
-            Ok(root) => zone = zone.with_collateral(CollateralStore::new(TrustAnchor::Test(root))),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(in_file(&path, error)),
+        if let Some(root) = if_found(fs::read(&path)).map_err(|error| in_file(&path, error))? {
+            zone = zone.with_collateral(CollateralStore::new(TrustAnchor::Test(root)));
         }
         Ok(Self {
             zone,

@@ -5,6 +5,7 @@ use {
     core::time::Duration,
     futures::StreamExt,
     mosaik::{Digest, Network, SecretKey, network::Preset},
+    mosaik_toolkit::files::if_found,
     std::{path::Path, sync::Arc, time::Instant},
     zipnet::{Config, DatumType, Entry, Role, ServerSettings, ShuffleWindow, Untyped},
     zipnet_core::{Action, Client, Committee, Entropy, Header, Params, SigningKey},
@@ -255,12 +256,11 @@ fn size_of_tree(directory: &Path) -> std::io::Result<u64> {
     let mut total = 0;
     for entry in std::fs::read_dir(directory)? {
         let entry = entry?;
-        total += match entry.metadata() {
-            Ok(metadata) if metadata.is_dir() => size_of_tree(&entry.path())?,
-            Ok(metadata) => metadata.len(),
+        total += match if_found(entry.metadata())? {
+            Some(metadata) if metadata.is_dir() => size_of_tree(&entry.path())?,
+            Some(metadata) => metadata.len(),
             // The store has just replaced the file.
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => 0,
-            Err(error) => return Err(error),
+            None => 0,
         };
     }
     Ok(total)

@@ -3,10 +3,8 @@
 use {
     crate::{Failure, keys, text},
     mosaik::{Digest, SecretKey},
-    std::{
-        io::Write,
-        path::{Path, PathBuf},
-    },
+    mosaik_toolkit::program::print_line,
+    std::path::{Path, PathBuf},
     zipnet::{Config, ConfigFile, DatumType, Role, ShuffleWindow, Untyped, syntax::Name},
 };
 
@@ -52,11 +50,7 @@ pub(crate) struct Init {
 }
 
 pub(crate) fn print_fingerprint(config: &Path) -> Result<(), Failure> {
-    Ok(writeln!(
-        std::io::stdout(),
-        "{}",
-        ConfigFile::read(config)?.fingerprint()
-    )?)
+    print_line(ConfigFile::read(config)?.fingerprint())
 }
 
 impl Init {

@@ -7,10 +7,11 @@ use {
         network::environment::check_private,
         tickets::{ChronoDuration, Expiration},
     },
-    std::{
-        io::Write,
-        path::{Path, PathBuf},
+    mosaik_toolkit::{
+        files::{self, at},
+        program::print_line,
     },
+    std::path::{Path, PathBuf},
     zipnet::{
         Role,
         syntax::{Hex, Key},
@@ -20,13 +21,13 @@ use {
 pub(crate) fn read(path: &Path) -> Result<SecretKey, Failure> {
     let secret = text::read_file(path)?.parse::<Hex>();
     let secret = secret.map_err(|why| format!("{} is not a key file: {why}", path.display()))?;
-    check_private(path).map_err(|why| format!("{}: {why}", path.display()))?;
+    check_private(path).map_err(at(path))?;
     Ok(SecretKey::from_bytes(&secret.0))
 }
 
 /// Writes a file that must not exist yet. On Unix, only the owner can read a secret one.
 pub(crate) fn create(path: &Path, content: &str, is_secret: bool) -> Result<(), Failure> {
-    let written = mosaik_toolkit::files::create(path, content, is_secret);
+    let written = files::create(path, content, is_secret);
     written.map_err(|why| format!("cannot create {}: {why}", path.display()).into())
 }
 
@@ -37,7 +38,7 @@ pub(crate) fn write(path: &Path, key: &SecretKey) -> Result<(), Failure> {
 pub(crate) fn keygen(path: &Path) -> Result<(), Failure> {
     let key = SecretKey::generate();
     write(path, &key)?;
-    Ok(writeln!(std::io::stdout(), "{}", key.public())?)
+    print_line(key.public())
 }
 
 #[derive(Clone, Copy, clap::ValueEnum)]
@@ -69,10 +70,6 @@ impl Issue {
         };
         let until = Expiration::after(ChronoDuration::days(self.days.into()));
         let ticket = role.ticket(&read(&self.key)?, &self.holder.0, until);
-        Ok(writeln!(
-            std::io::stdout(),
-            "{}",
-            str::from_utf8(ticket.data())?
-        )?)
+        print_line(str::from_utf8(ticket.data())?)
     }
 }

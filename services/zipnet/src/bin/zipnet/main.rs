@@ -18,6 +18,7 @@ mod text;
 
 use {
     clap::{Parser, Subcommand},
+    mosaik_toolkit::program::{Failure, failure_code},
     std::{path::PathBuf, process::ExitCode},
 };
 
@@ -68,9 +69,6 @@ enum Command {
     Bench(bench::Bench),
 }
 
-/// An error that is only displayed, never matched on.
-type Failure = Box<dyn std::error::Error + Send + Sync>;
-
 #[tokio::main]
 async fn main() -> ExitCode {
     let Arguments { attended, command } = Arguments::parse();
@@ -93,11 +91,10 @@ async fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
             eprintln!("zipnet: {}", text::printable(&why.to_string()));
-            let is_usage = matches!(
-                why.downcast_ref(),
-                Some(zipnet::Error::Network(error)) if mosaik_toolkit::network::is_usage(error)
-            );
-            ExitCode::from(if is_usage { 2 } else { 1 })
+            failure_code(match why.downcast_ref() {
+                Some(zipnet::Error::Network(error)) => Some(error),
+                _ => None,
+            })
         }
     }
 }
