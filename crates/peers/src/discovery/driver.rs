@@ -9,7 +9,7 @@ use {
             transport::{Arrived, Transport},
         },
         joins::{Candidate, Joins},
-        state::{Action, State},
+        state::{Action, State, Timer},
     },
     crate::{
         transport::links::LinkEvent,
@@ -20,7 +20,8 @@ use {
     iroh::{EndpointAddr, Watcher},
     mosaik_protocol::catalog::{Input, LinkLoss},
     std::{
-        collections::{BTreeSet, HashSet, VecDeque},
+        collections::{BTreeMap, BTreeSet, HashSet, VecDeque},
+        iter,
         sync::Arc,
         time::Duration,
     },
@@ -66,10 +67,8 @@ pub(super) struct Driver {
 }
 
 struct Timers {
-    publish: Option<Instant>,
-    forget_consumers: Option<Instant>,
-    return_after_yielding: Option<Instant>,
-    forget_duplicate: Option<Instant>,
+    /// When each timer that the state has started is due.
+    started: BTreeMap<Timer, Instant>,
     who_am_i: Instant,
     /// When to stop waiting to learn whether another process uses this node's key, and join anyway.
     duplicate_check: Option<Instant>,
@@ -89,10 +88,7 @@ impl Driver {
         let mut connectivity = links.connectivity();
         drop(endpoint);
         let mut timers = Timers {
-            publish: None,
-            forget_consumers: None,
-            return_after_yielding: None,
-            forget_duplicate: None,
+            started: BTreeMap::new(),
             who_am_i: Instant::now() + DUPLICATE_CHECK_INTERVAL,
             duplicate_check: None,
             rejoin: Instant::now() + REJOIN_MIN,
@@ -150,13 +146,10 @@ impl Driver {
         let mut inputs = Vec::with_capacity(MAX_BATCH.min(1 + self.arrivals.len()));
         // Hold each message's memory permit until its input has been handled.
         let mut reservations = Vec::with_capacity(inputs.capacity());
-        let mut next = Some(first);
-        while let Some(Arrived { input, reservation }) = next {
+        let arrivals = iter::once(first).chain(iter::from_fn(|| self.arrivals.try_recv().ok()));
+        for Arrived { input, reservation } in arrivals.take(MAX_BATCH) {
             inputs.push(input);
             reservations.push(reservation);
-            next = (inputs.len() < MAX_BATCH)
-                .then(|| self.arrivals.try_recv().ok())
-                .flatten();
         }
         self.state.handle_all(inputs);
     }
@@ -169,15 +162,8 @@ impl Driver {
                 Action::Broadcast(bytes) => self.gossip.broadcast(bytes),
                 Action::Send { peer, bytes } => batch.send(&self.transport, peer, bytes),
                 Action::Probe { peer, nonce } => self.transport.probe(peer, nonce),
-                Action::Publish(after) => timers.publish = Some(Instant::now() + after),
-                Action::ForgetConsumers(after) => {
-                    timers.forget_consumers = Some(Instant::now() + after);
-                }
-                Action::ForgetDuplicate(after) => {
-                    timers.forget_duplicate = Some(Instant::now() + after);
-                }
-                Action::Return(after) => {
-                    timers.return_after_yielding = Some(Instant::now() + after);
+                Action::Start(timer, after) => {
+                    timers.started.insert(timer, Instant::now() + after);
                 }
                 Action::Discovered => {
                     if self.is_alone() {
@@ -241,21 +227,13 @@ impl Driver {
             self.gossip.join(peers);
             timers.rejoin = now + REJOIN_MIN;
         }
-        if timers.forget_consumers.take_if(|at| *at <= now).is_some() {
-            self.state.forget_consumers();
-        }
-        if timers
-            .return_after_yielding
-            .take_if(|at| *at <= now)
-            .is_some()
-        {
-            self.state.return_after_yielding();
-        }
-        if timers.forget_duplicate.take_if(|at| *at <= now).is_some() {
-            self.state.forget_duplicate();
-        }
-        if timers.publish.take_if(|at| *at <= now).is_some() {
-            self.state.publish();
+        for (timer, _) in timers.started.extract_if(.., |_, at| *at <= now) {
+            match timer {
+                Timer::ForgetConsumers => self.state.forget_consumers(),
+                Timer::Return => self.state.return_after_yielding(),
+                Timer::ForgetDuplicate => self.state.forget_duplicate(),
+                Timer::Publish => self.state.publish(),
+            }
         }
         if self.is_alone() && timers.rejoin <= now {
             // The network's size is unknown until a sync with a new peer has ended.
@@ -409,19 +387,11 @@ impl Driver {
 impl Timers {
     fn next(&self, alone: bool, join: Option<Instant>) -> Instant {
         let rejoin = alone.then_some(self.rejoin);
-        let yielding = self.return_after_yielding;
-        [
-            self.publish,
-            self.forget_consumers,
-            self.forget_duplicate,
-            self.duplicate_check,
-            yielding,
-            join,
-            rejoin,
-        ]
-        .into_iter()
-        .flatten()
-        .fold(self.measure.min(self.who_am_i), Instant::min)
+        [self.duplicate_check, join, rejoin]
+            .into_iter()
+            .flatten()
+            .chain(self.started.values().copied())
+            .fold(self.measure.min(self.who_am_i), Instant::min)
     }
 
     fn hurry_rejoin(&mut self) {

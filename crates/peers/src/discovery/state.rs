@@ -57,15 +57,8 @@ pub(super) enum Action {
         peer: PeerId,
         nonce: u64,
     },
-    /// Publish this node's changed catalog entry after this delay.
-    Publish(Duration),
-    /// After this delay, remove closed consumers from the counts in this node's catalog entry.
-    ForgetConsumers(Duration),
-    /// After this delay, resume publishing, which was paused because another process has our key.
-    Return(Duration),
-    /// After this delay, assume that the other process with our key has ended, unless it is seen
-    /// again.
-    ForgetDuplicate(Duration),
+    /// Start or restart this timer, with this delay.
+    Start(Timer, Duration),
     /// Contact the process at this address to find out whether it uses this node's key.
     Call(EndpointAddr),
     Discovered,
@@ -73,6 +66,19 @@ pub(super) enum Action {
     Join(Candidate),
     /// Signal once all previously queued actions have been dispatched.
     Acknowledge(oneshot::Sender<()>),
+}
+
+/// Work that the driver does after a delay. Timers that are due together run in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Timer {
+    /// Remove closed consumers from the counts in this node's catalog entry.
+    ForgetConsumers,
+    /// Resume publishing, which was paused because another process has our key.
+    Return,
+    /// Assume that the other process with our key has ended, unless it is seen again.
+    ForgetDuplicate,
+    /// Publish this node's changed catalog entry.
+    Publish,
 }
 
 /// Keeps discovery looking for a function's handlers until dropped.

@@ -1,7 +1,7 @@
 //! Changes and publishes this node's own entry.
 
 use {
-    super::{Action, Core, State},
+    super::{Action, Core, State, Timer},
     crate::{
         peer::{PeerEntry, SignedPeerEntry},
         util::StreamId,
@@ -90,7 +90,7 @@ impl State {
         let mut core = self.core.lock();
         if core.consumers.close(stream) && !std::mem::replace(&mut core.forgetting, true) {
             core.actions
-                .push_back(Action::ForgetConsumers(CONSUMER_LINGER));
+                .push_back(Action::Start(Timer::ForgetConsumers, CONSUMER_LINGER));
         }
         self.finish(core);
     }
@@ -116,6 +116,7 @@ impl State {
 
 pub(super) fn schedule_publish(core: &mut Core) {
     if !std::mem::replace(&mut core.publishing, true) {
-        core.actions.push_back(Action::Publish(PUBLISH_DELAY));
+        core.actions
+            .push_back(Action::Start(Timer::Publish, PUBLISH_DELAY));
     }
 }

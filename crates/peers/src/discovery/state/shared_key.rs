@@ -1,7 +1,7 @@
 //! Decides which process takes part when another one uses this node's key.
 
 use {
-    super::{Action, Core, State, own_entry::schedule_publish},
+    super::{Action, Core, State, Timer, own_entry::schedule_publish},
     crate::{
         discovery::duplicate::{
             check::{ProcessInfo, may_be_duplicate},
@@ -156,7 +156,7 @@ impl State {
         let mut core = self.core.lock();
         core.incarnations.decide(theirs.life, was_first);
         core.actions
-            .push_back(Action::ForgetDuplicate(DUPLICATE_LIFETIME));
+            .push_back(Action::Start(Timer::ForgetDuplicate, DUPLICATE_LIFETIME));
         if was_first && !core.left {
             core.suspended = true;
             let after = StartOrder::After(shared.clone());
@@ -180,7 +180,7 @@ impl State {
         let reaction = core.incarnations.read(entry, now);
         if reaction.shared.is_some() || core.incarnations.latest() > before {
             core.actions
-                .push_back(Action::ForgetDuplicate(DUPLICATE_LIFETIME));
+                .push_back(Action::Start(Timer::ForgetDuplicate, DUPLICATE_LIFETIME));
         }
         if let Some(other) = reaction.name
             && !core.left
@@ -196,7 +196,8 @@ impl State {
                 .push_back(Action::Call(entry.address().clone()));
         }
         if reaction.yields {
-            core.actions.push_back(Action::Return(YIELD_PERIOD));
+            core.actions
+                .push_back(Action::Start(Timer::Return, YIELD_PERIOD));
         }
         if let Some(shared) = reaction.shared {
             self.key_is_shared(shared);
