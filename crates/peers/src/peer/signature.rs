@@ -12,8 +12,9 @@ use {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Statement {
     /// The digest of one version of the signer's catalog entry.
-    Entry,
+    Entry(PeerEntryVersion),
     /// The digest of the file through which the signer announces itself to nodes on its machine.
+    /// Notes need no version, because each note overwrites the previous one.
     Note,
     /// The digest of the signer's DHT record.
     Record,
@@ -25,27 +26,23 @@ pub(crate) enum Statement {
 impl Statement {
     const fn domain(self) -> &'static [u8; 24] {
         match self {
-            Self::Entry => b"mosaik/discovery/entry/2",
+            Self::Entry(_) => b"mosaik/discovery/entry/2",
             Self::Note => b"mosaik/discovery/note/1\0",
             Self::Record => b"mosaik/discovery/dht/1\0\0",
             Self::Duplicate => b"mosaik/discovery/twin/1\0",
         }
     }
 
-    fn message(
-        self,
-        network: &NetworkId,
-        peer: &PeerId,
-        version: PeerEntryVersion,
-        digest: &Digest,
-    ) -> [u8; 136] {
+    fn message(self, network: &NetworkId, peer: &PeerId, digest: &Digest) -> [u8; 136] {
         let mut message = [0; 136];
         message[..24].copy_from_slice(self.domain());
         message[24..56].copy_from_slice(network.as_bytes());
         message[56..88].copy_from_slice(peer.as_bytes());
         message[88..120].copy_from_slice(digest.as_bytes());
-        message[120..128].copy_from_slice(&version.started_ms().to_be_bytes());
-        message[128..].copy_from_slice(&version.updated_us().to_be_bytes());
+        if let Self::Entry(version) = self {
+            message[120..128].copy_from_slice(&version.started_ms().to_be_bytes());
+            message[128..].copy_from_slice(&version.updated_us().to_be_bytes());
+        }
         message
     }
 
@@ -53,10 +50,9 @@ impl Statement {
         self,
         secret: &SecretKey,
         network: &NetworkId,
-        version: PeerEntryVersion,
         digest: &Digest,
     ) -> Signature {
-        secret.sign(&self.message(network, &secret.public(), version, digest))
+        secret.sign(&self.message(network, &secret.public(), digest))
     }
 
     pub(crate) fn verify(
@@ -64,10 +60,9 @@ impl Statement {
         signature: &Signature,
         network: &NetworkId,
         peer: &PeerId,
-        version: PeerEntryVersion,
         digest: &Digest,
     ) -> bool {
-        peer.verify(&self.message(network, peer, version, digest), signature)
+        peer.verify(&self.message(network, peer, digest), signature)
             .is_ok()
     }
 }
@@ -83,41 +78,21 @@ mod tests {
         let digest = Digest::from("entry");
         let version = PeerEntryVersion::from_parts(1, 2);
         let peer = secret.public();
-        let entry = Statement::Entry.sign(&secret, &network, version, &digest);
-        let check =
-            |statement: Statement, network: &NetworkId, peer: &PeerId, version, digest: &Digest| {
-                statement.verify(&entry, network, peer, version, digest)
-            };
-        assert!(check(Statement::Entry, &network, &peer, version, &digest));
-        assert!(!check(Statement::Note, &network, &peer, version, &digest));
-        assert!(!check(
-            Statement::Entry,
-            &NetworkId::from("other"),
-            &peer,
-            version,
-            &digest
-        ));
-        assert!(!check(
-            Statement::Entry,
-            &network,
-            &peer,
-            version.next(3),
-            &digest
-        ));
-        assert!(!check(
-            Statement::Entry,
-            &network,
-            &peer,
-            version,
-            &digest.hashed()
-        ));
+        let entry = Statement::Entry(version);
+        let signature = entry.sign(&secret, &network, &digest);
+        let check = |statement: Statement, network: &NetworkId, peer: &PeerId, digest: &Digest| {
+            statement.verify(&signature, network, peer, digest)
+        };
+        assert!(check(entry, &network, &peer, &digest));
+        assert!(!check(Statement::Note, &network, &peer, &digest));
+        assert!(!check(entry, &NetworkId::from("other"), &peer, &digest));
+        let later = Statement::Entry(version.next(3));
+        assert!(!check(later, &network, &peer, &digest));
+        assert!(!check(entry, &network, &peer, &digest.hashed()));
         let stranger = SecretKey::from_bytes(&[8; 32]).public();
-        assert!(!check(
-            Statement::Entry,
-            &network,
-            &stranger,
-            version,
-            &digest
-        ));
+        assert!(!check(entry, &network, &stranger, &digest));
+        // Only the purpose distinguishes a note from an entry whose version is zero.
+        let zero = Statement::Entry(PeerEntryVersion::default()).sign(&secret, &network, &digest);
+        assert!(!Statement::Note.verify(&zero, &network, &peer, &digest));
     }
 }

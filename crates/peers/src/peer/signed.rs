@@ -21,22 +21,15 @@ impl SignedPeerEntry {
         if secret.public() != *entry.id() {
             return Err(Error::InvalidSecretKey(*entry.id(), secret.public()));
         }
-        let digest = entry.entry_digest();
-        let signature =
-            Statement::Entry.sign(secret, entry.network_id(), entry.update_version(), &digest);
+        let statement = Statement::Entry(entry.update_version());
+        let signature = statement.sign(secret, entry.network_id(), &entry.entry_digest());
         Ok(Self(entry, signature))
     }
 
     pub(crate) fn verify(entry: PeerEntry, signature: Signature) -> Result<Self, Error> {
         let digest = entry.entry_digest();
-        let valid = Statement::Entry.verify(
-            &signature,
-            entry.network_id(),
-            entry.id(),
-            entry.update_version(),
-            &digest,
-        );
-        if valid {
+        let statement = Statement::Entry(entry.update_version());
+        if statement.verify(&signature, entry.network_id(), entry.id(), &digest) {
             Ok(Self(entry, signature))
         } else {
             Err(Error::InvalidSignature)

@@ -21,9 +21,6 @@ use {
 pub struct PeerEntryVersion(u64, u64);
 
 impl PeerEntryVersion {
-    /// The version to pass when signing data that, unlike an entry, has no version.
-    pub(crate) const NONE: Self = Self(0, 0);
-
     pub(crate) fn starting_now() -> Self {
         let now_us = unix_micros();
         Self(now_us / 1_000, now_us)

@@ -14,7 +14,7 @@
 use {
     crate::{
         discovery::{io::wire::Greeting, state::State},
-        peer::{Life, signature::Statement, version::PeerEntryVersion},
+        peer::{Life, signature::Statement},
         transport::{
             closer::Closer,
             links::{LinkUse, Links, Others, Protocol, Prover},
@@ -94,7 +94,7 @@ impl ProcessInfo {
 impl Call {
     fn new(twin: ProcessInfo, link: &LinkUse, secret: &SecretKey, network: &NetworkId) -> Self {
         let digest = twin.digest(link);
-        let proof = Statement::Duplicate.sign(secret, network, PeerEntryVersion::NONE, &digest);
+        let proof = Statement::Duplicate.sign(secret, network, &digest);
         Self { twin, proof }
     }
 
@@ -107,8 +107,7 @@ impl Call {
     ) -> Option<ProcessInfo> {
         let Self { twin, proof } = codec::decode_bounded(bytes, MAX_BYTES).ok()?;
         let digest = twin.digest(link);
-        let version = PeerEntryVersion::NONE;
-        let proven = Statement::Duplicate.verify(&proof, network, me, version, &digest);
+        let proven = Statement::Duplicate.verify(&proof, network, me, &digest);
         (proven && twin.address.id == *me).then_some(twin)
     }
 }

@@ -2,10 +2,7 @@
 
 use {
     super::keys::{Keys, SlotId},
-    crate::{
-        peer::{PeerEntryVersion, signature::Statement},
-        util::NetworkId,
-    },
+    crate::{peer::signature::Statement, util::NetworkId},
     bytes::Bytes,
     core::{
         net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
@@ -71,7 +68,7 @@ impl Record {
     ) -> Vec<u8> {
         let record = codec::try_serialize(self).expect("a record in memory always encodes");
         let digest = signed_digest(keys, slot, &record);
-        let signature = Statement::Record.sign(secret, network, PeerEntryVersion::NONE, &digest);
+        let signature = Statement::Record.sign(secret, network, &digest);
         let signed = Signed { record, signature }.to_versioned();
         let signed = signed.expect("a record in memory always encodes");
         let random = Digest::random();
@@ -101,8 +98,7 @@ impl Record {
         let record: Self = codec::decode_bounded(&signed.record, Self::MAX_BYTES)?;
         let digest = signed_digest(keys, slot, &signed.record);
         let peer = record.address.id;
-        let (signature, version) = (&signed.signature, PeerEntryVersion::NONE);
-        if !Statement::Record.verify(signature, network, &peer, version, &digest) {
+        if !Statement::Record.verify(&signed.signature, network, &peer, &digest) {
             return Err(RecordError::Signature);
         }
         if u128::from(now.0.abs_diff(record.issued.0)) > Self::LIFETIME.as_millis() {

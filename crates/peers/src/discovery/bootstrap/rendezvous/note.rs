@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        peer::{Life, PeerEntryVersion, signature::Statement, version::unix_micros},
+        peer::{Life, signature::Statement, version::unix_micros},
         util::{NetworkId, PeerId},
     },
     bytes::Bytes,
@@ -69,7 +69,7 @@ impl Note {
     pub(super) fn encode(&self, secret: &SecretKey, network: &NetworkId) -> Option<Bytes> {
         let note = codec::try_serialize(self).expect("a note in memory always encodes");
         let digest = Digest::hash(&note);
-        let signature = Statement::Note.sign(secret, network, VERSION, &digest);
+        let signature = Statement::Note.sign(secret, network, &digest);
         let bytes = Signed { note, signature }.to_versioned();
         let bytes = bytes.expect("a note in memory always encodes");
         (bytes.len() <= Self::MAX_BYTES).then_some(bytes)
@@ -85,7 +85,7 @@ impl Note {
         let note: Self = codec::decode_bounded(&signed.note, Self::MAX_BYTES)?;
         let digest = Digest::hash(&signed.note);
         let valid = note.address.id == *peer
-            && Statement::Note.verify(&signed.signature, network, peer, VERSION, &digest);
+            && Statement::Note.verify(&signed.signature, network, peer, &digest);
         if valid {
             Ok(note)
         } else {
@@ -137,10 +137,6 @@ pub(in crate::discovery) fn fuzz(bytes: &[u8]) -> bool {
     assert_eq!(again.expect("an encoded note decodes"), note);
     true
 }
-
-/// A placeholder for the entry version that signing requires. Notes need no version,
-/// because each note overwrites the previous one.
-const VERSION: PeerEntryVersion = PeerEntryVersion::NONE;
 
 /// Identifies the PID namespace, since containers may share the directory but not their PIDs.
 fn pid_namespace() -> u64 {
