@@ -4,16 +4,13 @@ use {
     super::gate::Gate,
     crate::{
         peer::{Life, PeerEntry, SignedPeerEntry},
-        util::{NetworkId, PeerId, push_bounded},
+        util::{BoundedMap, NetworkId, PeerId, push_bounded},
     },
     iroh::{SecretKey, Signature as IrohSignature},
     mosaik_primitives::{Digest, codec, time::UnixMillis},
     mosaik_protocol::catalog::{Authority, EntryFault, Head, NodeKey, Signature, Topic},
     parking_lot::Mutex,
-    std::{
-        collections::{HashMap, VecDeque},
-        sync::Arc,
-    },
+    std::{collections::VecDeque, sync::Arc},
 };
 
 /// Capacity of the cache of decoded entries. One catalog sync brings at most a few hundred.
@@ -37,29 +34,7 @@ pub(super) struct Keys {
 
 /// Caches the headers of verified entries. The same entry arrives over many paths, and verifying
 /// its signature is the main cost of handling each copy.
-#[derive(Debug, Default)]
-struct HeadCache {
-    heads: HashMap<Digest, Head>,
-    oldest: VecDeque<Digest>,
-}
-
-impl HeadCache {
-    fn get(&self, digest: &Digest) -> Option<Head> {
-        self.heads.get(digest).copied()
-    }
-
-    fn put(&mut self, digest: Digest, head: Head) {
-        if self.heads.insert(digest, head).is_some() {
-            return;
-        }
-        self.oldest.push_back(digest);
-        if self.oldest.len() > HEAD_CACHE_CAPACITY
-            && let Some(oldest) = self.oldest.pop_front()
-        {
-            self.heads.remove(&oldest);
-        }
-    }
-}
+type HeadCache = BoundedMap<Digest, Head, HEAD_CACHE_CAPACITY>;
 
 /// The most recently seen entry that another process signed with this node's key.
 type Foreign = Arc<Mutex<Option<Arc<SignedPeerEntry>>>>;
@@ -125,7 +100,7 @@ impl Authority for Keys {
             if let Some(known) = find(&self.verified.recent.lock(), &digest) {
                 return Ok(head(known));
             }
-            let known = self.heads.lock().get(&digest);
+            let known = self.heads.lock().get(&digest).copied();
             if let Some(head) = known {
                 return Ok(head);
             }
@@ -136,7 +111,7 @@ impl Authority for Keys {
         if !self.gate.admits(&signed) {
             return Err(EntryFault::NotAdmitted);
         }
-        self.heads.lock().put(digest, head);
+        self.heads.lock().insert(digest, head);
         if *signed.id() == self.secret.public() && signed.life() != self.life {
             *self.verified.other_life.lock() = Some(Arc::clone(&signed));
         }

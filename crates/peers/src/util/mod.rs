@@ -43,6 +43,7 @@ pub use {
     ids::{FunctionId, GroupId, NetworkId, PeerId, StreamId},
 };
 
+pub(crate) use {bounded::BoundedMap, short::show_short, timeouts::SLOW_WARNING_INTERVAL};
 pub use {
     bounded::push_bounded,
     builder_error::builder_error,
@@ -61,7 +62,6 @@ pub use {
     unlogged::Unlogged,
     untyped::{anything, reading_of, undeclared, warn_if_doubtful, warn_of_doubtful_keys},
 };
-pub(crate) use {short::show_short, timeouts::SLOW_WARNING_INTERVAL};
 
 /// The name of the file in a data directory that holds the node's key.
 pub const IDENTITY_FILE: &str = "identity";

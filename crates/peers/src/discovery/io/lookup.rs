@@ -1,17 +1,18 @@
 //! [`CatalogLookup`]: lets iroh dial peers by id, with the addresses that discovery knows.
 
 use {
-    crate::{discovery::Catalog, transport::address_book::found, util::PeerId},
+    crate::{
+        discovery::Catalog,
+        transport::address_book::found,
+        util::{BoundedMap, PeerId},
+    },
     futures::stream::BoxStream,
     iroh::{
         EndpointAddr,
         address_lookup::{AddressLookup, Error, Item},
     },
     parking_lot::Mutex,
-    std::{
-        collections::{BTreeMap, VecDeque},
-        sync::Arc,
-    },
+    std::sync::Arc,
     tokio::sync::watch,
 };
 
@@ -27,13 +28,7 @@ pub(in crate::discovery) struct CatalogLookup {
 
 /// Unverified addresses of peers that are not in the catalog yet.
 #[derive(Clone, Debug, Default)]
-pub(in crate::discovery) struct Hints(Arc<Mutex<Hinted>>);
-
-#[derive(Debug, Default)]
-struct Hinted {
-    addresses: BTreeMap<PeerId, EndpointAddr>,
-    oldest: VecDeque<PeerId>,
-}
+pub(in crate::discovery) struct Hints(Arc<Mutex<BoundedMap<PeerId, EndpointAddr, MAX_HINTS>>>);
 
 impl CatalogLookup {
     pub(in crate::discovery) const fn new(catalog: watch::Receiver<Catalog>, hints: Hints) -> Self {
@@ -65,24 +60,13 @@ impl AddressLookup for CatalogLookup {
 impl Hints {
     /// Stores an address hint, replacing the peer's previous one.
     pub(in crate::discovery) fn put(&self, address: EndpointAddr) {
-        if address.is_empty() {
-            return;
-        }
-        let mut hinted = self.0.lock();
-        let peer = address.id;
-        if hinted.addresses.insert(peer, address).is_some() {
-            return;
-        }
-        hinted.oldest.push_back(peer);
-        if hinted.oldest.len() > MAX_HINTS
-            && let Some(oldest) = hinted.oldest.pop_front()
-        {
-            hinted.addresses.remove(&oldest);
+        if !address.is_empty() {
+            self.0.lock().insert(address.id, address);
         }
     }
 
     fn get(&self, peer: &PeerId) -> Option<EndpointAddr> {
-        self.0.lock().addresses.get(peer).cloned()
+        self.0.lock().get(peer).cloned()
     }
 }
 
