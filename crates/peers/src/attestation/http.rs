@@ -163,16 +163,6 @@ impl Response {
     }
 }
 
-impl Error {
-    /// Returns how long the server asked clients to wait.
-    pub(crate) const fn retry_after(&self) -> Option<Duration> {
-        match self {
-            Self::Status { retry_after, .. } => *retry_after,
-            _ => None,
-        }
-    }
-}
-
 /// Parses an `http` or `https` URL, ignoring the spaces and quotes that env files leave around it.
 pub fn parse_url(text: &str) -> Result<Url, String> {
     let url = Url::parse(text.trim().trim_matches(['"', '\''])).ok();

@@ -20,7 +20,6 @@ use {
             inspection::report::{Report, Subject, WaitReport},
         },
     },
-    core::fmt::Write,
     mosaik_primitives::{ShortFmtExt, stable_type_name},
     std::{
         collections::{BTreeMap, BTreeSet},
@@ -310,20 +309,20 @@ fn only_here(catalog: &Catalog, need: Need) -> Option<&'static str> {
 }
 
 fn findings(catalog: &Catalog, need: Need) -> String {
-    let mut text = only_here(catalog, need).unwrap_or_default().to_owned();
+    let here = only_here(catalog, need).unwrap_or_default();
     if catalog.peers_count() == 0 {
-        text += "no peers were found (do all nodes use the same network name, and can they reach \
-         each other?)";
-        return text;
+        return format!(
+            "{here}no peers were found (do all nodes use the same network name, and can they reach \
+             each other?)"
+        );
     }
-    let written = match need {
-        Need::Consumers(stream) => consumers(&mut text, catalog, stream),
-        Need::Producers(stream) => producers(&mut text, catalog, stream),
-        Need::Handlers(function) => handlers(&mut text, catalog, &function),
-        Need::Members(group) => members(&mut text, catalog, &group),
+    let peers = match need {
+        Need::Consumers(stream) => consumers(catalog, stream),
+        Need::Producers(stream) => producers(catalog, stream),
+        Need::Handlers(function) => handlers(catalog, &function),
+        Need::Members(group) => members(catalog, &group),
     };
-    written.expect("writing to a string cannot fail");
-    text + &of_the_same_type(catalog, need)
+    format!("{here}{peers}{}", of_the_same_type(catalog, need))
 }
 
 /// Describes the failed connections and, for a node that has no peer or admits only its user, how far the node looks.
@@ -347,61 +346,56 @@ fn obstacles(attempts: &[Attempt]) -> String {
     failed.take(MAX_LISTED).collect()
 }
 
-fn consumers(text: &mut String, catalog: &Catalog, stream: StreamId) -> core::fmt::Result {
+fn consumers(catalog: &Catalog, stream: StreamId) -> String {
     let others = catalog.peers_count();
     match catalog.wanting(stream).count() {
-        0 => write!(text, "{}, none of which consumes it", found(others)),
-        some => write!(
-            text,
+        0 => format!("{}, none of which consumes it", found(others)),
+        some => format!(
             "{some} of {others} peers may consume it, but are not subscribed \
              (check the item types, grants, tickets, `require` and `online_when`)"
         ),
     }
 }
 
-fn producers(text: &mut String, catalog: &Catalog, stream: StreamId) -> core::fmt::Result {
+fn producers(catalog: &Catalog, stream: StreamId) -> String {
     let others = catalog.peers_count();
     let produce = |peer: &&PeerEntry| peer.streams().contains(&stream);
     let some = catalog.peers().filter(produce).count();
     if some > 0 {
-        return write!(
-            text,
+        return format!(
             "{some} of {others} peers produce it, but this consumer is not subscribed \
              (check the item types, grants, tickets, `require` and `online_when`)"
         );
     }
-    write!(text, "{}, none of which produces it", found(others))?;
+    let none = format!("{}, none of which produces it", found(others));
     let produced: BTreeSet<&StreamId> = catalog.peers().flat_map(PeerEntry::streams).collect();
     if produced.is_empty() {
-        return Ok(());
+        return none;
     }
     let names = produced.iter().take(MAX_LISTED).map(|id| name(catalog, id));
-    let names: Vec<String> = names.collect();
-    write!(text, "; they produce {}", names.join(", "))?;
+    let names = names.collect::<Vec<_>>().join(", ");
     match produced.len().saturating_sub(MAX_LISTED) {
-        0 => Ok(()),
-        more => write!(text, " and {more} more"),
+        0 => format!("{none}; they produce {names}"),
+        more => format!("{none}; they produce {names} and {more} more"),
     }
 }
 
-fn handlers(text: &mut String, catalog: &Catalog, function: &FunctionId) -> core::fmt::Result {
+fn handlers(catalog: &Catalog, function: &FunctionId) -> String {
     let others = catalog.peers_count();
     let answer = |peer: &&PeerEntry| peer.functions().contains(function);
     match catalog.peers().filter(answer).count() {
-        0 => write!(
-            text,
+        0 => format!(
             "{}, none of which serves it (check the name, the types and the required tickets)",
             found(others)
         ),
-        some => write!(
-            text,
+        some => format!(
             "{some} of {others} peers serve it, but this caller is offline (check the grants, tickets, \
              `require` and `online_when`)"
         ),
     }
 }
 
-fn members(text: &mut String, catalog: &Catalog, group: &Membership) -> core::fmt::Result {
+fn members(catalog: &Catalog, group: &Membership) -> String {
     let others = catalog.peers_count();
     let mut members = 0;
     let mut different: BTreeMap<Difference, usize> = BTreeMap::new();
@@ -413,27 +407,22 @@ fn members(text: &mut String, catalog: &Catalog, group: &Membership) -> core::fm
             *different.entry(*nearest).or_default() += 1;
         }
     }
-    write!(text, "{}, {members} in this group", found(others))?;
+    let (min, max) = (group.min_voters, group.max_voters);
+    let mut parts = vec![format!("{}, {members} in this group", found(others))];
     for (difference, peers) in different {
-        let (min, max) = (group.min_voters, group.max_voters);
-        match difference {
-            Difference::Voters(their_min, their_max) => write!(
-                text,
-                "; {peers} with the same key but min_voters {their_min} and max_voters {their_max}, \
+        parts.push(match difference {
+            Difference::Voters(their_min, their_max) => format!(
+                "{peers} with the same key but min_voters {their_min} and max_voters {their_max}, \
                  while this node has {min} and {max}"
             ),
-            Difference::Machine => write!(
-                text,
-                "; {peers} with the same key but another state machine"
+            Difference::Machine => format!("{peers} with the same key but another state machine"),
+            Difference::Settings => format!(
+                "{peers} with the same key but other heartbeats, panic policy or ticket validators"
             ),
-            Difference::Settings => write!(
-                text,
-                "; {peers} with the same key but other heartbeats, panic policy or ticket validators"
-            ),
-            Difference::Key => write!(text, "; {peers} with another group key"),
-        }?;
+            Difference::Key => format!("{peers} with another group key"),
+        });
     }
-    Ok(())
+    parts.join("; ")
 }
 
 fn found(others: usize) -> String {

@@ -71,18 +71,12 @@ impl Pool {
     /// Returns how long the next job must wait for a slot, or `None` if the queue is empty.
     fn wait(&self) -> Option<Duration> {
         self.jobs.front()?;
-        let left = self.running.iter().filter_map(|(_, started)| {
-            let left = SLOW_JOB_THRESHOLD.saturating_sub(started.elapsed());
-            (!left.is_zero()).then_some(left)
-        });
-        let mut left: Vec<_> = left.collect();
-        left.sort_unstable();
-        let excess = (left.len() + 1).saturating_sub(MAX_JOBS);
-        Some(if excess == 0 {
-            Duration::ZERO
-        } else {
-            left[excess - 1]
-        })
+        let ages = self.running.iter().map(|(_, started)| started.elapsed());
+        let mut ages: Vec<_> = ages.collect();
+        ages.sort_unstable();
+        // A slot is free once the oldest of the `MAX_JOBS` newest jobs counts as slow.
+        let oldest = ages.get(MAX_JOBS - 1);
+        Some(oldest.map_or_default(|age| SLOW_JOB_THRESHOLD.saturating_sub(*age)))
     }
 }
 

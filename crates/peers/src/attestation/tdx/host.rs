@@ -6,11 +6,11 @@
 use {
     crate::{
         transport::{Preset, tasks::Tasks},
-        util::NetworkId,
+        util::{NetworkId, paths::anchored},
     },
     parking_lot::Mutex,
     std::{
-        path::{self, Path, PathBuf},
+        path::{Path, PathBuf},
         sync::{Arc, Weak},
     },
 };
@@ -28,10 +28,9 @@ pub struct Host {
 impl Host {
     /// Lists a node until its tasks are cancelled.
     pub fn register(network: NetworkId, preset: Preset, data_dir: Option<&Path>, tasks: &Tasks) {
-        let absolute = |path: &Path| path::absolute(path).unwrap_or_else(|_| path.to_owned());
         let host = Arc::new(Self {
             preset,
-            data_dir: data_dir.map(absolute),
+            data_dir: data_dir.map(anchored),
             tasks: tasks.clone(),
         });
         let mut running = RUNNING.lock();

@@ -206,14 +206,20 @@ impl CollateralService {
 
     async fn get(&self, url: Url) -> Result<Response, FetchError> {
         let answer = self.client.get(url.as_str(), MAX_COLLATERAL).await;
-        answer.map_err(|error| FetchError::Request {
-            url: without_credentials(&url),
-            why: error.to_string(),
-            status: match &error {
-                http::Error::Status { status, .. } => Some(status.as_u16()),
-                _ => None,
-            },
-            retry_after: error.retry_after(),
+        answer.map_err(|error| {
+            let (status, retry_after) = match error {
+                http::Error::Status {
+                    status,
+                    retry_after,
+                } => (Some(status.as_u16()), retry_after),
+                _ => (None, None),
+            };
+            FetchError::Request {
+                url: without_credentials(&url),
+                why: error.to_string(),
+                status,
+                retry_after,
+            }
         })
     }
 }

@@ -1,21 +1,17 @@
 //! Access to a peer's individual connections, for checks such as attestation.
 
 use {
-    super::conn::Conn,
-    crate::util::PeerId,
-    parking_lot::Mutex,
-    std::sync::{Arc, Weak},
-};
-use {
     super::{
-        conn::LinkUse,
+        conn::{Conn, LinkUse},
         error::LinkError,
         header::Protocol,
         table::{Links, OpenError, Opened, close},
     },
-    crate::transport::close::Reason,
+    crate::{transport::close::Reason, util::PeerId},
     bytes::Bytes,
     mosaik_primitives::Digest,
+    parking_lot::Mutex,
+    std::sync::{Arc, Weak},
 };
 
 /// A callback for every new connection, run before anything is served. It must not block.

@@ -34,11 +34,8 @@ pub(super) async fn show(
     relay: &RelayUrl,
     text: &str,
 ) -> Result<(), RenewalError> {
-    let endpoint = checker
-        .links()
-        .endpoint()
-        .ok_or(io::ErrorKind::NotConnected);
-    let endpoint = endpoint.map_err(io::Error::from)?;
+    let endpoint = checker.links().endpoint();
+    let endpoint = endpoint.ok_or_else(|| io::Error::from(io::ErrorKind::NotConnected))?;
     let signature = endpoint.secret_key().sign(ticket(text).as_bytes());
     let proof = [&endpoint.id().as_bytes()[..], &signature.to_bytes()].concat();
     let host = relay.host_str().unwrap_or_default();

@@ -177,17 +177,10 @@ impl Machine {
     }
 
     pub(super) fn next_deadline(&self) -> Instant {
-        let lookup = if self.lookup.is_none() {
-            self.lookup_at
-        } else {
-            Instant::FAR_FUTURE
-        };
-        let publish = if self.may_publish() {
-            self.publish_at
-        } else {
-            Instant::FAR_FUTURE
-        };
-        lookup.min(publish)
+        let lookup = self.lookup.is_none().then_some(self.lookup_at);
+        let publish = self.may_publish().then_some(self.publish_at);
+        let earliest = lookup.into_iter().chain(publish).min();
+        earliest.unwrap_or(Instant::FAR_FUTURE)
     }
 
     pub(super) fn handle(
@@ -477,12 +470,11 @@ impl Machine {
     }
 
     fn schedule_lookup(&mut self, now: Instant) {
+        self.lookup = None;
         if std::mem::take(&mut self.owes_lookup) {
-            self.lookup = None;
             self.lookup_at = now;
             return;
         }
-        self.lookup = None;
         self.lookups = self.lookups.saturating_add(1);
         let delay = if self.known >= LOOKUP_NODES && self.lookups >= INITIAL_LOOKUPS {
             // Scale the delay with the peer count, to keep the network's lookup rate constant.

@@ -5,7 +5,7 @@
 
 use {
     super::note::{EXPIRY, Note},
-    crate::util::{NetworkId, PeerId, paths::anchored, variables},
+    crate::util::{NetworkId, PeerId, inspection::unix_millis, paths::anchored, variables},
     mosaik_primitives::Digest,
     parking_lot::Mutex,
     rustix::{
@@ -15,11 +15,11 @@ use {
     },
     std::{
         collections::{BTreeMap, BTreeSet},
+        fmt::Display,
         fs::File,
         io::{Read, Write},
         os::unix::fs::{DirBuilderExt, MetadataExt},
         path::{Path, PathBuf},
-        time::{SystemTime, UNIX_EPOCH},
     },
 };
 
@@ -63,7 +63,7 @@ fn as_first_resolved(base: PathBuf) -> PathBuf {
 
 impl Location {
     /// Returns all directories in which this user's nodes advertise their addresses for `network`.
-    pub(super) fn all(network: &NetworkId) -> Vec<Self> {
+    pub(super) fn all(network: &impl Display) -> Vec<Self> {
         let user = rustix::process::geteuid().as_raw();
         // A process running as root may inherit another user's `XDG_RUNTIME_DIR`, and must not
         // write there.
@@ -81,15 +81,12 @@ impl Location {
     /// Opens the directories called `name`, which all networks share. Skips unusable ones silently,
     /// because local peer discovery already reports them.
     pub(super) fn open_shared(name: &str) -> impl Iterator<Item = Directory> {
-        Self::all(&NetworkId::zero())
+        Self::all(&name)
             .into_iter()
-            .filter_map(move |mut location| {
-                name.clone_into(&mut location.network);
-                location.open().ok()
-            })
+            .filter_map(|location| location.open().ok())
     }
 
-    pub(super) fn under(base: PathBuf, network: &NetworkId) -> Self {
+    pub(super) fn under(base: PathBuf, network: &impl Display) -> Self {
         Self {
             base,
             network: network.to_string(),
@@ -156,15 +153,11 @@ pub fn control_directories() -> Vec<std::io::Result<PathBuf>> {
 /// Returns the owner-only directory `name` in each runtime directory, creating it if necessary. Two
 /// processes that can find each other on this machine have at least one in common.
 pub fn runtime_directories(name: &str) -> Vec<std::io::Result<PathBuf>> {
-    let open = |mut location: Location| {
-        name.clone_into(&mut location.network);
+    let open = |location: Location| {
         location.open().map_err(std::io::Error::other)?;
         std::path::absolute(location.base.join(location.network))
     };
-    Location::all(&NetworkId::zero())
-        .into_iter()
-        .map(open)
-        .collect()
+    Location::all(&name).into_iter().map(open).collect()
 }
 
 /// Lists this user's running nodes by network. Modifies nothing, and skips unreadable files.
@@ -269,15 +262,11 @@ impl Directory {
         let Ok(status) = fs::statat(&self.0, name, AtFlags::SYMLINK_NOFOLLOW) else {
             return;
         };
-        let now = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default()
-            .as_secs();
+        let now = unix_millis() / 1_000;
         let age_s = now.saturating_sub(u64::try_from(status.st_mtime).unwrap_or(0));
         let is_file = FileType::from_raw_mode(status.st_mode) == FileType::RegularFile;
         if name.starts_with('.') && is_file && age_s > EXPIRY.as_secs() {
-            // Ignore errors, because another node may have removed the file already.
-            let _ = fs::unlinkat(&self.0, name, AtFlags::empty());
+            self.remove_file(name);
         }
     }
 
@@ -334,8 +323,13 @@ impl Directory {
 
     /// Removes the file in which `peer` advertises its addresses, if it exists.
     pub(super) fn remove(&self, peer: &PeerId) {
-        // Ignore errors, because another node may have removed the file already.
-        let _ = fs::unlinkat(&self.0, peer.to_string(), AtFlags::empty());
+        self.remove_file(&peer.to_string());
+    }
+
+    pub(super) fn remove_file(&self, name: &str) {
+        // Ignore errors: another node may have removed the file already, and a leftover file has no
+        // effect.
+        let _ = fs::unlinkat(&self.0, name, AtFlags::empty());
     }
 }
 

@@ -18,7 +18,7 @@ use {
     },
     crate::util::{GroupId, NetworkId, PeerId},
     mosaik_primitives::ShortFmtExt,
-    rustix::fs::{self, AtFlags, OFlags},
+    rustix::fs::OFlags,
     slab::Slab,
     std::{
         collections::HashMap,
@@ -61,7 +61,7 @@ impl Holdings {
                         .and_then(if_locked),
                     Ok(None)
                 ) {
-                    remove(&directory, &name);
+                    directory.remove_file(&name);
                 }
             }
             let file = directory.open_file(&name, OFlags::CREATE | OFlags::EXCL)?;
@@ -164,7 +164,7 @@ impl Holdings {
 impl Drop for Holdings {
     fn drop(&mut self) {
         for (directory, _) in &self.files {
-            remove(directory, &self.name);
+            directory.remove_file(&self.name);
         }
     }
 }
@@ -185,11 +185,6 @@ fn if_locked(file: File) -> io::Result<Option<File>> {
         Err(TryLockError::WouldBlock) => Ok(Some(file)),
         Err(TryLockError::Error(error)) => Err(error),
     }
-}
-
-fn remove(directory: &Directory, name: &str) {
-    // Another node may have removed the file already, and a leftover file has no effect.
-    let _ = fs::unlinkat(&directory.0, name, AtFlags::empty());
 }
 
 fn warn(error: &io::Error) {
