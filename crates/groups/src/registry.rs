@@ -151,14 +151,13 @@ struct Inner {
     /// Whether this node has ever joined a group. Receivers are notified of each new group.
     joins: watch::Sender<bool>,
     /// Weak, because handles may outlive the node, and must not keep its directory locked.
-    disk: Weak<Option<DiskStore>>,
+    disk: Weak<DiskStore>,
     notes: Weak<OwnNotes>,
 }
 
 /// A joined group, valid while handles to it exist.
 pub(super) struct Joined {
-    group: Weak<dyn Any + Send + Sync>,
-    managed: Weak<dyn Managed>,
+    group: Weak<dyn Managed>,
     is_observer: bool,
     shared: Weak<Shared>,
     slot: Slot,
@@ -259,7 +258,7 @@ impl Overview {
 impl Joined {
     /// Returns the group unless it has ended. Handles can outlive their group.
     fn live(&self) -> Option<Arc<dyn Any + Send + Sync>> {
-        let group = self.group.upgrade()?;
+        let group: Arc<dyn Any + Send + Sync> = self.group.upgrade()?;
         (!self.shared.upgrade()?.has_ended()).then_some(group)
     }
 }
@@ -318,7 +317,7 @@ impl Groups {
             discovery.start_order(),
             Arc::clone(&inbox),
         ));
-        let held = Arc::new(disk.clone());
+        let held = disk.clone().map(Arc::new);
         let groups = Self(Arc::new(Inner {
             links: links.clone(),
             discovery: discovery.clone(),
@@ -332,7 +331,7 @@ impl Groups {
             joined: Mutex::default(),
             changes: Changes::default(),
             joins: watch::Sender::new(false),
-            disk: Arc::downgrade(&held),
+            disk: held.as_ref().map_or_default(Arc::downgrade),
             notes: notes.as_ref().map_or_default(Arc::downgrade),
         }));
         secrets::start(groups.clone(), discovery.clone(), disk);
@@ -384,7 +383,7 @@ impl Groups {
                 is_observer: joined.is_observer
                     || shared.is_non_voting_client(&self.0.links.local_id()),
                 shared,
-                managed: Weak::clone(&joined.managed),
+                managed: Weak::clone(&joined.group),
                 slot: joined.slot,
                 inbox: Arc::clone(&self.0.inbox),
                 is_guarded: self.is_guarded(),
@@ -400,17 +399,12 @@ impl Groups {
         is_client: bool,
         access: Option<Arc<mosaik_peers::credentials::Access>>,
     ) -> Arc<Signals> {
-        Arc::clone(
-            &self
-                .0
-                .role
-                .get_or_init(|| NodeRole {
-                    is_client,
-                    access,
-                    signals: Arc::default(),
-                })
-                .signals,
-        )
+        let role = self.0.role.get_or_init(|| NodeRole {
+            is_client,
+            access,
+            signals: Arc::default(),
+        });
+        Arc::clone(&role.signals)
     }
 
     /// Returns whether the node has a readable history of `group` on disk.
@@ -441,15 +435,7 @@ impl Groups {
 
     /// Returns the data directory, if the node has one and is running.
     pub fn directory(&self) -> Option<std::path::PathBuf> {
-        Some(
-            self.0
-                .disk
-                .upgrade()?
-                .as_ref()
-                .as_ref()?
-                .directory()
-                .to_owned(),
-        )
+        Some(self.0.disk.upgrade()?.directory().to_owned())
     }
 
     /// Returns the notes on the data directory, if the node has any and is running.
@@ -535,15 +521,13 @@ impl Groups {
         let refused = refusal.is_some();
         let group = Arc::new(self.start_group(config, machine, factory, storage, (view, refusal)));
         if !refused {
-            let known: Arc<dyn Any + Send + Sync> = Arc::clone(&group) as _;
             // Remove the groups without handles. That takes a pass over all groups, so on a large
             // node only some joins do it.
             if (group.slot as usize).is_multiple_of(joined.len() / 64 + 1) {
                 joined.retain(|_, joined| joined.group.strong_count() > 0);
             }
             let existing = Joined {
-                group: Arc::downgrade(&known),
-                managed: Arc::<GroupInner<M>>::downgrade(&group),
+                group: Arc::<GroupInner<M>>::downgrade(&group),
                 is_observer,
                 shared: Arc::downgrade(&group.shared),
                 slot: group.slot,
@@ -622,7 +606,6 @@ impl Groups {
             config: Arc::clone(&config),
             admission: Admission::new(&network, &config).recording(links.probes(), &config),
             core,
-            durable,
             machine: Arc::clone(&applier) as _,
             shared: SharedGuard::new(Arc::clone(&shared)),
             objection: None,

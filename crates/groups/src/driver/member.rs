@@ -231,10 +231,10 @@ impl Member {
     }
 
     /// Ends an iteration of the driver's loop: proposes the pending batch, reports finished
-    /// writes to the core and publishes status changes. Returns `false` if the group has ended.
-    pub(super) fn finish_round(&mut self, io: &mut Io) -> bool {
+    /// writes to the core and publishes status changes. The group has ended if `end_reason` is set.
+    pub(super) fn finish_round(&mut self, io: &mut Io) {
         if self.log.compaction.is_frozen() {
-            return self.end_reason.is_none();
+            return;
         }
         self.review_founding(io);
         self.update_clock(io);
@@ -275,7 +275,6 @@ impl Member {
         ];
         let next = next.into_iter().flatten().min();
         self.set_timer(next, io);
-        self.end_reason.is_none()
     }
 
     pub(super) fn set_timer(&mut self, at: Option<Instant>, io: &mut Io) {

@@ -7,13 +7,14 @@ use {
         inbox::{Action, Command, Inbox, Propose, Slot},
         io::Io,
         lanes,
-        member::{EndReason, Member},
+        member::Member,
         membership::catalog::SeenVersions,
         setup::{Join, Machine},
         timers::Timer,
     },
     crate::{
         WAKING,
+        config::Durability,
         error::Halted,
         store::{self, Disk, Done, Opened, Store},
     },
@@ -71,18 +72,12 @@ pub(crate) struct Driver {
     /// The groups that check their peers' tickets or grants.
     pub(super) gated: BTreeSet<Slot>,
     catalog: watch::Receiver<Catalog>,
-    closing: Closing,
+    /// Notified once a closing node has left all groups.
+    closed: Option<oneshot::Sender<()>>,
     /// The hold that begins after the current round.
     next_hold: Option<HoldRequest>,
     /// An older process with this node's key, which prevents groups from running here.
     duplicate_identity: Option<SharedKey>,
-}
-
-enum Closing {
-    No,
-    /// The node is leaving all groups, and sends on this channel when it has finished.
-    Leaving(oneshot::Sender<()>),
-    Left,
 }
 
 /// Closes the inbox on drop, so that requests fail however the driver ends.
@@ -116,7 +111,7 @@ impl Driver {
             seen: SeenVersions::default(),
             backlog: Backlog::default(),
             gated: BTreeSet::new(),
-            closing: Closing::No,
+            closed: None,
             next_hold: None,
             duplicate_identity: None,
         }
@@ -321,7 +316,7 @@ impl Driver {
     /// Starts a group, or queues the join if this node is still leaving that group.
     fn join(&mut self, join: Box<Join>) {
         let id = *join.config.group_id();
-        if !matches!(self.closing, Closing::No) {
+        if self.io.is_closing {
             join.refuse(None);
             return;
         }
@@ -342,7 +337,8 @@ impl Driver {
 
     /// Loads the group's stored state. Disk reads run on a blocking thread.
     fn open(&mut self, mut join: Box<Join>) {
-        let Some(disk) = self.io.disk.as_ref().filter(|_| join.durable) else {
+        let is_durable = join.config.durability() == Durability::Disk;
+        let Some(disk) = self.io.disk.as_ref().filter(|_| is_durable) else {
             self.start(join, (Store::memory(), Restored::default(), 0));
             return;
         };
@@ -393,12 +389,8 @@ impl Driver {
     fn opened(&mut self, join: Box<Join>, opened: Result<Box<Opened>, StoreError>) {
         match opened {
             Ok(opened) => {
-                let Opened {
-                    log,
-                    restored,
-                    chunks,
-                } = *opened;
-                self.start(join, (Store::Disk(log), restored, chunks));
+                let from = (Store::Disk(opened.log), opened.restored, opened.chunks);
+                self.start(join, from);
             }
             Err(error) => {
                 self.opening.remove(&join.slot);
@@ -521,7 +513,7 @@ impl Driver {
             member.leave(false, &mut self.io);
             self.dirty.insert(*slot);
         }
-        self.closing = Closing::Leaving(done);
+        self.closed = Some(done);
     }
 
     fn fire_timers(&mut self) {
@@ -561,24 +553,20 @@ impl Driver {
             let Some(member) = self.members.get_mut(&slot) else {
                 continue;
             };
-            let runs = member.finish_round(&mut self.io);
+            member.finish_round(&mut self.io);
             member.shared.note_change();
-            if runs {
-                continue;
+            if let Some(end_reason) = member.end_reason.clone()
+                && let Some(member) = self.members.remove(&slot)
+            {
+                self.gated.remove(&slot);
+                let id = *member.config.group_id();
+                member.end(&end_reason, &mut self.io);
+                self.free(&id);
             }
-            let end_reason = member.end_reason.clone().unwrap_or(EndReason::Left);
-            let Some(member) = self.members.remove(&slot) else {
-                continue;
-            };
-            self.gated.remove(&slot);
-            let id = *member.config.group_id();
-            member.end(&end_reason, &mut self.io);
-            self.free(&id);
         }
         if self.members.is_empty()
             && self.opening.is_empty()
-            && matches!(self.closing, Closing::Leaving(_))
-            && let Closing::Leaving(done) = std::mem::replace(&mut self.closing, Closing::Left)
+            && let Some(done) = self.closed.take()
         {
             // The caller may have stopped waiting.
             let _ = done.send(());

@@ -328,7 +328,6 @@ pub(crate) struct Join {
     pub config: Arc<GroupConfig>,
     pub(crate) admission: Admission,
     pub(crate) core: consensus::Config,
-    pub(crate) durable: bool,
     pub(crate) machine: Arc<dyn Machine>,
     pub(crate) shared: SharedGuard,
     /// Why the stored group must not start.

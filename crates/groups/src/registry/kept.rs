@@ -12,7 +12,7 @@ use {
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::{self, PeerKey},
     mosaik_storage::DiskStore,
-    std::io,
+    std::{io, sync::Arc},
     tokio::time::sleep,
 };
 
@@ -105,12 +105,7 @@ impl Groups {
         work: impl FnOnce(&mut DiskStore) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
         let closed = || io::Error::other("the node is closing");
-        let mut store = self
-            .0
-            .disk
-            .upgrade()
-            .and_then(|disk| (*disk).clone())
-            .ok_or_else(closed)?;
+        let mut store = Arc::unwrap_or_clone(self.0.disk.upgrade().ok_or_else(closed)?);
         let (done, result) = tokio::sync::oneshot::channel();
         let running = mosaik_peers::util::spawn_blocking(move || work(&mut store));
         self.0

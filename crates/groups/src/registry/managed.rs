@@ -2,12 +2,13 @@
 
 use {
     crate::{Group, ManageError, StateMachine, handle::Inner},
+    core::any::Any,
     futures::future::BoxFuture,
     mosaik_peers::util::PeerId,
     std::sync::Arc,
 };
 
-pub(crate) trait Managed: Send + Sync {
+pub(crate) trait Managed: Any + Send + Sync {
     /// See [`Group::remove_member`].
     fn remove_member(self: Arc<Self>, peer: PeerId) -> BoxFuture<'static, Result<(), ManageError>>;
 }
