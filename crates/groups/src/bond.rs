@@ -4,7 +4,7 @@
 //! authenticates and closes bonds.
 
 use {
-    super::machine::StateMachine,
+    super::{machine::StateMachine, watcher::wait_until},
     core::{fmt, future::Future, marker::PhantomData, time::Duration},
     iroh::endpoint::ApplicationClose,
     mosaik_peers::{
@@ -166,16 +166,13 @@ impl<M: StateMachine> Bond<M> {
     pub fn terminated(
         &self,
     ) -> impl Future<Output = ApplicationClose> + Send + Sync + 'static + use<M> {
-        let mut closed = self.state.closed.subscribe();
+        let closed = wait_until(self.state.closed.subscribe(), Option::clone);
         let state = Arc::clone(&self.state);
         async move {
-            let reason = match closed.wait_for(Option::is_some).await {
-                Ok(reason) => reason.clone(),
-                Err(_) => None,
-            };
+            let reason = closed.await;
             // Hold `state` until here, because it owns the sender of the `closed` channel.
             drop(state);
-            reason.expect("the sender is alive until the bond closes")
+            reason
         }
     }
 }

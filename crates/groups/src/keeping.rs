@@ -258,15 +258,16 @@ impl Shared {
     }
 
     pub fn has_only_listed_voters(&self) -> bool {
-        let voters: Vec<_> = self
-            .status
-            .lock()
-            .voters()
-            .map(|voter| voter.peer)
-            .collect();
+        let voters = self.voters();
         self.kept
             .as_ref()
             .is_some_and(|kept| voters.iter().all(|voter| kept.lists(voter)))
+    }
+
+    /// Returns the ids of the group's voters.
+    pub(crate) fn voters(&self) -> Vec<PeerId> {
+        let status = self.status.lock();
+        status.voters().map(|voter| voter.peer).collect()
     }
 
     /// Returns whether this node, `local`, is a client and has no vote. A client may still have one

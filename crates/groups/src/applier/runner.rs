@@ -17,7 +17,7 @@ use {
     },
     crate::driver::{
         proposing::results::Awaited,
-        setup::{SaveError, SaveRequest, StoredState},
+        setup::{SaveRequest, StoredState},
     },
     core::{future::poll_fn, task::Poll},
     mosaik_peers::util::warn_while_slow,
@@ -63,8 +63,7 @@ impl<M: StateMachine> Runner<M> {
     }
 
     pub(super) async fn run(mut self) {
-        let kept = self.replica().save_initial();
-        self.halt_on_error(kept);
+        self.with_replica(Replica::save_initial);
         let mut work = VecDeque::new();
         loop {
             {
@@ -182,29 +181,24 @@ impl<M: StateMachine> Runner<M> {
             // driver.
             _ if self.halted.is_some() => {}
             Work::Receive(peer, message) => {
-                let received = self.replica().receive(peer, &message);
-                self.halt_on_error(received);
+                self.with_replica(|replica| replica.receive(peer, &message));
             }
             Work::Synchronise(meta, source) => {
-                let begun = self.replica().synchronise(&meta, source);
-                self.halt_on_error(begun);
+                self.with_replica(|replica| replica.synchronise(&meta, source));
             }
             Work::ChangeLineage(lineage) => {
-                let changed = self.replica().change_lineage(lineage);
-                self.halt_on_error(changed);
+                self.with_replica(|replica| replica.change_lineage(lineage));
                 self.publish();
             }
             Work::ContinueLineage(lineage) => {
-                let continued = self.replica().continue_lineage(lineage);
-                self.halt_on_error(continued);
+                self.with_replica(|replica| replica.continue_lineage(lineage));
             }
             Work::CheckCompaction(epoch) => self.check_compaction(epoch),
             Work::Compact(upto) => {
                 if let Some(carrier) = &self.applier.carrier {
                     carrier.forget(upto.as_u64());
                 }
-                let compact = self.replica().compact(upto);
-                self.halt_on_error(compact);
+                self.with_replica(|replica| replica.compact(upto));
             }
             Work::Save(request) => self.save(request).await,
             Work::Restore(state) => self.restore(state).await,
@@ -230,8 +224,7 @@ impl<M: StateMachine> Runner<M> {
     }
 
     fn start_over(&mut self) {
-        let started = self.replica().start_over();
-        self.halt_on_error(started);
+        self.with_replica(Replica::start_over);
         let mut applied = self.applier.applied.lock();
         *applied = Applied {
             epoch: applied.epoch + 1,
@@ -301,23 +294,14 @@ impl<M: StateMachine> Runner<M> {
                 return self.halt(why);
             }
         }
-        let halted = self.with_replica_blocking(move |replica| {
+        let saving = self.with_replica_blocking(move |replica| {
             let saved = replica.save(&mut store, group, is_cancelled);
             drop(store);
-            match saved {
-                Ok(saved) => {
-                    request.end(saved);
-                    None
-                }
-                Err(why) => {
-                    request.end(Err(SaveError::Ended));
-                    Some(why)
-                }
-            }
+            // If the replica halts, dropping `request` tells the driver that the save has ended.
+            request.end(saved?);
+            Ok(())
         });
-        if let Some(why) = halted.await {
-            self.halt(why);
-        }
+        saving.await;
     }
 
     async fn wait_for_save(&mut self) {
@@ -327,26 +311,27 @@ impl<M: StateMachine> Runner<M> {
         }
     }
 
-    async fn restore(&mut self, state: StoredState) {
+    async fn restore(&mut self, mut state: StoredState) {
         self.wait_for_save().await;
-        let restored = self.with_replica_blocking(move |replica| {
-            let StoredState {
-                mut store,
-                group,
-                chunks,
-                ..
-            } = state;
-            replica.restore(&mut store, group, chunks)
+        let restoring = self.with_replica_blocking(move |replica| {
+            replica.restore(&mut state.store, state.group, state.chunks)
         });
-        let restored = restored.await;
-        self.halt_on_error(restored);
+        restoring.await;
         self.publish();
     }
 
-    async fn with_replica_blocking<T: Send + 'static>(
+    /// Calls the replica, and halts if the call fails.
+    fn with_replica(&mut self, what: impl FnOnce(&mut Replica<M>) -> Result<(), Halted>) {
+        if let Err(why) = what(self.replica()) {
+            self.halt(why);
+        }
+    }
+
+    /// Does the same as [`Self::with_replica`], on a thread that may block.
+    async fn with_replica_blocking(
         &mut self,
-        what: impl FnOnce(&mut Replica<M>) -> T + Send + 'static,
-    ) -> T {
+        what: impl FnOnce(&mut Replica<M>) -> Result<(), Halted> + Send + 'static,
+    ) {
         let mut replica = self
             .replica
             .take()
@@ -363,7 +348,9 @@ impl<M: StateMachine> Runner<M> {
             return std::future::pending().await;
         };
         self.replica = Some(replica);
-        result
+        if let Err(why) = result {
+            self.halt(why);
+        }
     }
 
     /// Spawns blocking work. Network shutdown waits for it.
@@ -403,12 +390,6 @@ impl<M: StateMachine> Runner<M> {
             && let writes @ 1.. = carrier.report_displaced()
         {
             self.applier.shared.notify(Event::Displaced { writes });
-        }
-    }
-
-    fn halt_on_error(&mut self, result: Result<(), Halted>) {
-        if let Err(why) = result {
-            self.halt(why);
         }
     }
 

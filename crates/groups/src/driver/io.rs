@@ -2,7 +2,7 @@
 
 use {
     super::{
-        inbox::{Action, Inbox, Slot},
+        inbox::{Inbox, Slot},
         log::throttle::Throttle,
         membership::{holders::Holders, peers::Peers},
         timers::{Timer, Timers},
@@ -175,11 +175,6 @@ impl Io {
     pub(super) fn unlist(&self, group: Digest) {
         self.discovery
             .update_local(|entry| entry.remove_groups(group).observing(&group, false));
-    }
-
-    /// Queues a command that closes the bond with `peer` once the driver's current work is done.
-    pub(super) fn close_bond(&self, slot: Slot, peer: PeerId, code: u32) {
-        self.inbox.act(slot, Action::CloseBond { peer, code });
     }
 
     /// Spawns blocking disk work. Network shutdown waits for it.

@@ -268,14 +268,10 @@ impl Driver {
                 let slot = self.by_id.get(&hello.group).copied();
                 match slot.map(|slot| self.member_at(slot)).transpose()?.flatten() {
                     Some((member, io)) => member.on_hello(peer, &hello, io),
-                    None => self.io.peers.answer(
-                        peer,
-                        Frame::Refused {
-                            group: hello.group,
-                            nonce: hello.nonce,
-                            code: reasons::GroupNotFound::REASON.code,
-                        },
-                    ),
+                    None => {
+                        let code = reasons::GroupNotFound::REASON.code;
+                        self.io.peers.answer(peer, hello.refusal(code));
+                    }
                 }
             }
             Frame::Refused { group, nonce, code } => {

@@ -13,7 +13,7 @@
 //! block.
 
 use {
-    super::{children, note_name, real_path, roots, roots_for},
+    super::{children, id_of, note_name, read_path, real_path, roots, roots_for},
     mosaik_peers::util::{
         GroupId, NetworkId,
         inspection::{
@@ -68,16 +68,10 @@ pub(super) fn has_data(directory: &Path) -> bool {
     }
 }
 
-fn directory_in(folder: &Path) -> Option<PathBuf> {
-    let path = fs::read_to_string(folder.join(PATH)).ok();
-    // An empty file is being written.
-    path.filter(|path| !path.is_empty()).map(PathBuf::from)
-}
-
 impl Note {
     /// Returns the directory, unless it is gone or empty.
     pub fn directory(&self) -> Option<PathBuf> {
-        directory_in(&self.folder).filter(|directory| has_data(directory))
+        read_path(&self.folder.join(PATH)).filter(|directory| has_data(directory))
     }
 
     pub fn is_in_use(&self) -> bool {
@@ -91,13 +85,12 @@ impl Note {
 
     pub fn all_groups(&self) -> impl Iterator<Item = GroupId> {
         let files = children(&self.folder).flat_map(children);
-        files.filter_map(|file| GroupId::from_hex(file.file_name()?.to_str()?))
+        files.filter_map(|file| id_of(&file))
     }
 
     /// Returns the directory's groups with this kind and name.
     pub(crate) fn groups(&self, name: &Digest) -> impl Iterator<Item = GroupId> {
-        children(self.folder.join(name.to_string()))
-            .filter_map(|file| GroupId::from_hex(file.file_name()?.to_str()?))
+        children(self.folder.join(name.to_string())).filter_map(|file| id_of(&file))
     }
 }
 
@@ -133,15 +126,11 @@ impl OwnNotes {
                 unless_missing(fs::remove_dir_all(other))?;
             }
             make_room(&root, MAX_DIRECTORIES, |other| {
-                directory_in(other).is_none_or(|directory| !has_data(&directory))
+                read_path(&other.join(PATH)).is_none_or(|directory| !has_data(&directory))
             })?;
             fs::create_dir_all(&folder)?;
             for file in children(&folder).flat_map(children) {
-                let group = file.file_name().and_then(|name| name.to_str());
-                if !group
-                    .and_then(GroupId::from_hex)
-                    .is_some_and(|group| stored.contains(&group))
-                {
+                if !id_of(&file).is_some_and(|group| stored.contains(&group)) {
                     remove_entry(&file)?;
                 }
             }

@@ -35,6 +35,17 @@ fn children(folder: impl AsRef<Path>) -> impl Iterator<Item = PathBuf> {
     entries.take(MAX_NOTES).map(|entry| entry.path())
 }
 
+/// Returns the id after which a file or folder is named.
+fn id_of(path: &Path) -> Option<Digest> {
+    Digest::from_hex(path.file_name()?.to_str()?)
+}
+
+/// Returns the path that `file` contains. An empty file is being written.
+fn read_path(file: &Path) -> Option<PathBuf> {
+    let path = fs::read_to_string(file).ok()?;
+    (!path.is_empty()).then(|| path.into())
+}
+
 /// Returns the folder `name` in each runtime directory. Discovery reports the unusable ones.
 fn runtime_roots(name: &str) -> impl Iterator<Item = PathBuf> {
     runtime_directories(name).into_iter().flatten()

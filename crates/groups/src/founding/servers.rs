@@ -13,7 +13,8 @@
 
 use {
     super::{
-        Reservation, children, directories, note_name, real_path, roots, roots_for, runtime_roots,
+        Reservation, children, directories, id_of, note_name, read_path, real_path, roots,
+        roots_for, runtime_roots,
     },
     crate::naming::KEEPERS,
     mosaik_peers::{
@@ -77,7 +78,7 @@ impl KnownServers {
 
 pub(super) fn all_networks() -> impl Iterator<Item = (NetworkId, PathBuf)> {
     let folders = roots(FOLDER).flat_map(children);
-    folders.filter_map(|folder| Some((NetworkId::from_hex(folder.file_name()?.to_str()?)?, folder)))
+    folders.filter_map(|folder| Some((id_of(&folder)?, folder)))
 }
 
 fn folders(
@@ -95,24 +96,14 @@ fn folders(
 fn is_erased(cluster: &Path) -> bool {
     // A node of another network removes the note on a directory when it takes the directory over.
     let is_noted = |note: &Path| {
-        let network = NetworkId::from_hex(cluster.parent()?.file_name()?.to_str()?)?;
+        let network = id_of(cluster.parent()?)?;
         let name = directories::folder_name(&network, note.file_name()?.to_str()?);
-        Some(
-            cluster
-                .ancestors()
-                .nth(3)?
-                .join(directories::FOLDER)
-                .join(name)
-                .exists(),
-        )
+        let root = cluster.ancestors().nth(3)?;
+        Some(root.join(directories::FOLDER).join(name).exists())
     };
     let is_gone = |note: PathBuf| {
-        // An empty note is being written.
-        let directory = fs::read_to_string(&note)
-            .ok()
-            .filter(|path| !path.is_empty());
-        directory.is_some_and(|directory| {
-            !directories::has_data(directory.as_ref()) || is_noted(&note) == Some(false)
+        read_path(&note).is_some_and(|directory| {
+            !directories::has_data(&directory) || is_noted(&note) == Some(false)
         })
     };
     let mut notes = children(cluster.join(DIRECTORIES)).peekable();

@@ -63,6 +63,17 @@ pub(crate) struct Hello {
     pub(crate) side: Option<Side>,
 }
 
+impl Hello {
+    /// Returns the frame that refuses this hello with the close reason `code`.
+    pub(crate) const fn refusal(&self, code: u32) -> Frame {
+        Frame::Refused {
+            group: self.group,
+            nonce: self.nonce,
+            code,
+        }
+    }
+}
+
 /// Digests of the settings that members must agree on, apart from the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ConfigDigests {

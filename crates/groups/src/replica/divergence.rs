@@ -7,12 +7,12 @@ use {
     mosaik_peers::util::{
         PeerId,
         inspection::{
-            problem_kind,
+            node, problem_kind,
             report::{Problem, Subject},
         },
         report,
     },
-    mosaik_primitives::{Digest, ShortFmtExt},
+    mosaik_primitives::ShortFmtExt,
     std::collections::BTreeMap,
 };
 
@@ -94,13 +94,7 @@ impl Divergence {
             }
             return;
         };
-        let voters: Vec<_> = outlet
-            .shared
-            .status
-            .lock()
-            .voters()
-            .map(|voter| voter.peer)
-            .collect();
+        let voters = outlet.shared.voters();
         let votes = || voters.iter().filter_map(|peer| self.peers.get(peer));
         let is_majority = |count| 2 * count > voters.len();
         // An agreement from before the difference says nothing about whose state went wrong.
@@ -133,10 +127,7 @@ impl Divergence {
     /// Builds the problem. Members with the same knowledge produce the same text, so that views
     /// show it once.
     fn problem(&self, peers: impl IntoIterator<Item = PeerId>, is_decided: bool) -> Problem {
-        let peers = peers
-            .into_iter()
-            .map(|peer| Digest::from_bytes(*peer.as_bytes()));
-        let mut peers: Vec<_> = peers.collect();
+        let mut peers: Vec<_> = peers.into_iter().map(|peer| node(&peer)).collect();
         peers.sort_unstable();
         let names = peers.iter().map(|peer| peer.short().to_string());
         let names = names.collect::<Vec<_>>().join(", ");

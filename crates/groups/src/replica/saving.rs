@@ -133,11 +133,7 @@ fn save<M: StateMachine>(
         is_cancelled,
     };
     let saved = guarded("state machine", || machine.save(&mut out))?;
-    let Stoppable {
-        to: out,
-        is_cancelled,
-    } = out;
-    if is_cancelled() {
+    if (out.is_cancelled)() {
         return Ok(Err(SaveError::Ended));
     }
     let not_stored = |error| match error {
@@ -145,11 +141,12 @@ fn save<M: StateMachine>(
         other => SaveError::Failed(other.to_string()),
     };
     Ok(match saved {
-        Ok(true) => out.finish().map_err(not_stored),
+        Ok(true) => out.to.finish().map_err(not_stored),
         Ok(false) => Err(SaveError::Cannot),
-        Err(error) => Err(out
-            .failure()
-            .map_or_else(|| SaveError::Failed(error.to_string()), not_stored)),
+        Err(error) => Err(match out.to.failure() {
+            Some(failure) => not_stored(failure),
+            None => SaveError::Failed(error.to_string()),
+        }),
     })
 }
 

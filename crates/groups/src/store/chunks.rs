@@ -4,7 +4,7 @@
 
 use {
     super::super::cursor::Cursor,
-    bytes::{Bytes, BytesMut},
+    bytes::{Buf, Bytes, BytesMut},
     mosaik_primitives::Digest,
     mosaik_storage::{LogStore, StoreError, WriteBatch},
     std::io::{self, Read, Write},
@@ -138,12 +138,8 @@ impl<'s, S: LogStore> ChunkReader<'s, S> {
             let what = format!("unsupported snapshot format version {}", header[0]);
             return Err(io::Error::new(io::ErrorKind::InvalidData, what));
         }
-        let number = |at: usize| {
-            let mut bytes = [0; 8];
-            bytes.copy_from_slice(&header[at..at + 8]);
-            u64::from_le_bytes(bytes)
-        };
-        let position = Cursor::new(number(1).into(), number(9).into());
+        let mut numbers = &header[1..];
+        let position = Cursor::new(numbers.get_u64_le().into(), numbers.get_u64_le().into());
         Ok((this, position))
     }
 }

@@ -10,8 +10,8 @@ use {
         self, Entry, EntryBody, HardState, LogIndex, Position, Restored, Term, Token, Write,
     },
     mosaik_storage::{
-        Completion, DiskStore, GroupState, Incarnation, LogStore, Sealed, Shortage, SnapshotMeta,
-        StoreError, SubmitError, WriteBatch, is_sealed,
+        DiskStore, GroupState, Incarnation, LogStore, Sealed, Shortage, SnapshotMeta, StoreError,
+        SubmitError, WriteBatch, is_sealed,
     },
     std::{
         collections::{HashMap, VecDeque},
@@ -213,16 +213,11 @@ impl Disk {
         let now = now();
         let mut done = std::mem::take(&mut self.refused);
         done.extend(completions.into_iter().filter_map(|completion| {
-            let Completion {
-                token,
-                group,
-                result,
-            } = completion;
-            let waiting = self.waiting.remove(&token.0)?;
+            let waiting = self.waiting.remove(&completion.token.0)?;
             Some(Done {
-                group,
+                group: completion.group,
                 purpose: waiting.purpose,
-                result,
+                result: completion.result,
                 took: now.since(waiting.since),
             })
         }));
@@ -414,25 +409,22 @@ impl DiskLog {
     /// operations in a fixed order by kind, so a new batch is started wherever that order would
     /// differ from the order of `writes`.
     fn batches(&mut self, writes: Vec<Write>) -> Vec<WriteBatch> {
-        let mut batches = vec![WriteBatch::new(self.group)];
+        let (mut batches, mut batch) = (Vec::new(), WriteBatch::new(self.group));
         for write in writes {
-            let started = batches.last().is_some_and(|batch| {
-                let (appends, compacts) = (!batch.append.is_empty(), batch.compact_through);
-                match &write {
-                    Write::Truncate(_) => appends || compacts.is_some(),
-                    Write::Append(_) => compacts.is_some(),
-                    Write::Reset(_) => {
-                        appends || compacts.is_some() || batch.truncate_from.is_some()
-                    }
-                    _ => false,
-                }
-            });
-            if started {
-                batches.push(WriteBatch::new(self.group));
+            let (appends, compacts) = (!batch.append.is_empty(), batch.compact_through.is_some());
+            let starts_batch = match &write {
+                Write::Truncate(_) => appends || compacts,
+                Write::Append(_) => compacts,
+                Write::Reset(_) => appends || compacts || batch.truncate_from.is_some(),
+                _ => false,
+            };
+            if starts_batch {
+                batches.push(batch);
+                batch = WriteBatch::new(self.group);
             }
-            let batch = batches.pop().unwrap_or_else(|| WriteBatch::new(self.group));
-            batches.push(self.add(batch, write));
+            batch = self.add(batch, write);
         }
+        batches.push(batch);
         batches
     }
 

@@ -241,15 +241,12 @@ impl Member {
 
     /// Logs a warning, at most once, if a log that cannot be compacted has grown large.
     fn note_growth(&mut self) {
-        let bytes = self
-            .log
-            .compaction
-            .marks
-            .bytes_since(self.log.compaction.base);
-        if bytes < GROWTH_WARNING_BYTES || self.log.compaction.growth_reported {
+        let compaction = &mut self.log.compaction;
+        let bytes = compaction.marks.bytes_since(compaction.base);
+        if bytes < GROWTH_WARNING_BYTES || compaction.growth_reported {
             return;
         }
-        self.log.compaction.growth_reported = true;
+        compaction.growth_reported = true;
         warn!(
             group = ?self.config.group_id(), mebibytes = bytes >> 20,
             "the group's log keeps growing because it cannot be compacted: implement \
@@ -448,20 +445,15 @@ impl Member {
     fn note_installed(&mut self, snapshot: Stored, io: &mut Io) {
         match snapshot {
             Stored::Received { meta } => self.resume_from(&meta, io),
-            Stored::Own { meta, .. }
-                if self.log.compaction.base < self.log.compaction.purge_upto =>
-            {
-                let upto = meta.last.index;
-                self.snapshot_taken(*meta, upto, io);
-            }
             Stored::Own { meta, safe } => {
-                let covered = (meta.last.index, meta.commands);
-                let point = self
-                    .log
-                    .compaction
-                    .marks
-                    .compact_point(covered, safe.into());
-                let upto = point.map_or(LogIndex::ZERO, |point| point.index);
+                let compaction = &self.log.compaction;
+                let upto = if compaction.base < compaction.purge_upto {
+                    meta.last.index
+                } else {
+                    let covered = (meta.last.index, meta.commands);
+                    let point = compaction.marks.compact_point(covered, safe.into());
+                    point.map_or(LogIndex::ZERO, |point| point.index)
+                };
                 self.snapshot_taken(*meta, upto, io);
             }
         }

@@ -1,10 +1,7 @@
 //! The driver's part in repairing a damaged log, and in giving up a conflicting one (ADR 25).
 
 use {
-    crate::{
-        driver::{health::Finding, io::Io, member::Member},
-        store::Store,
-    },
+    crate::driver::{health::Finding, io::Io, member::Member},
     mosaik_protocol::consensus::{self, LogIndex},
     std::path::Path,
 };
@@ -29,13 +26,13 @@ impl Member {
     pub(crate) fn on_conflict(&mut self, leader: consensus::Member, index: LogIndex) {
         self.shared.metrics.divergences.increment(1);
         self.health.conflict = Some((leader, index));
-        if matches!(self.log.store, Store::Memory(_)) {
-            self.report_conflict(None);
-        } else {
+        if self.log.is_durable() {
             error!(
                 group = ?self.config.group_id(), %index,
                 "the leader's log conflicts with a committed entry; setting this node's data aside",
             );
+        } else {
+            self.report_conflict(None);
         }
     }
 

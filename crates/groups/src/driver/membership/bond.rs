@@ -238,19 +238,13 @@ impl Member {
                 return self.start_validation(info, Some(*hello), io);
             }
             HelloDecision::Refused(reason) => {
-                if code_of(&reason) == reasons::NotAllowed::REASON.code {
+                let code = code_of(&reason);
+                if code == reasons::NotAllowed::REASON.code {
                     self.authenticate_refusal(peer_key(&peer), hello, io);
                 }
-                io.peers.answer(
-                    peer,
-                    Frame::Refused {
-                        group: hello.group,
-                        nonce: hello.nonce,
-                        code: code_of(&reason),
-                    },
-                );
+                io.peers.answer(peer, hello.refusal(code));
                 if let Some(bond) = self.membership.bonds.get_mut(&peer_key(&peer)) {
-                    bond.evidence.is_rejected = code_of(&reason) != close::UnknownPeer::REASON.code;
+                    bond.evidence.is_rejected = code != close::UnknownPeer::REASON.code;
                 }
                 return self.refused(peer, reason, Side::Local);
             }

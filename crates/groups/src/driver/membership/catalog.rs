@@ -179,27 +179,19 @@ impl Member {
     }
 
     fn want_bonds(&mut self, io: &mut Io) {
-        let mut wanted = self
-            .membership
+        let membership = &mut self.membership;
+        let mut wanted = membership
             .listed
-            .wanted(peer_key(&io.local()), self.membership.observes);
-        wanted.retain(|_| !self.membership.is_dormant);
-        let before = std::mem::replace(&mut self.membership.wanted, wanted);
-        let new: Vec<_> = self
-            .membership
-            .wanted
-            .difference(&before)
-            .copied()
-            .collect();
+            .wanted(peer_key(&io.local()), membership.observes);
+        wanted.retain(|_| !membership.is_dormant);
+        let new: Vec<_> = wanted.difference(&membership.wanted).copied().collect();
+        let gone: Vec<_> = membership.wanted.difference(&wanted).copied().collect();
+        membership.wanted = wanted;
         for key in new {
             if let Ok(peer) = PeerId::from_bytes(&key.0) {
                 self.want(peer, io);
             }
         }
-        let gone: Vec<_> = before
-            .difference(&self.membership.wanted)
-            .copied()
-            .collect();
         for key in gone {
             self.unwant(key, io);
         }

@@ -195,7 +195,8 @@ impl Member {
         };
         self.report_violation(peer, what.to_owned());
         // Disconnect the peer later: the consensus core takes no input while we handle its outputs.
-        io.close_bond(self.slot, peer, ProtocolViolation::REASON.code);
+        let code = ProtocolViolation::REASON.code;
+        io.inbox.act(self.slot, Action::CloseBond { peer, code });
     }
 
     pub(crate) fn report_violation(&self, peer: PeerId, what: String) {

@@ -86,11 +86,6 @@ impl Membership {
         self.observes
     }
 
-    /// Returns the peers with which a bond is established or being established.
-    pub(super) fn peers(&self) -> impl Iterator<Item = &PeerKey> {
-        self.bonds.keys()
-    }
-
     pub(super) fn up(&self, peer: &PeerKey) -> Option<&Up> {
         self.bonds.get(peer)?.up.as_ref()
     }
@@ -129,7 +124,7 @@ impl Membership {
 
 impl Member {
     pub(super) fn disconnect(&mut self, code: u32, io: &mut Io) {
-        let keys: Vec<_> = self.membership.peers().copied().collect();
+        let keys: Vec<_> = self.membership.bonds.keys().copied().collect();
         for key in keys {
             self.close_bond(key, code, io);
         }

@@ -328,18 +328,14 @@ impl Peers {
             return false;
         };
         match &entry.bulk {
-            Out::Open { sender, .. } => sender.send(frame).is_ok(),
-            Out::None => {
-                self.open(peer, LaneKind::Bulk);
-                // Use the main lane until the bulk lane is open. Requests are small enough for it,
-                // and are repeated if no reply arrives.
-                self.main(&peer)
-                    .is_some_and(|(sender, _)| sender.send(frame).is_ok())
-            }
-            _ => self
-                .main(&peer)
-                .is_some_and(|(sender, _)| sender.send(frame).is_ok()),
+            Out::Open { sender, .. } => return sender.send(frame).is_ok(),
+            Out::None => self.open(peer, LaneKind::Bulk),
+            Out::Opening(_) | Out::Waiting => {}
         }
+        // Use the main lane until the bulk lane is open. Requests are small enough for it, and are
+        // repeated if no reply arrives.
+        self.main(&peer)
+            .is_some_and(|(sender, _)| sender.send(frame).is_ok())
     }
 
     /// Spawns a task that opens a lane and writes its frames.
