@@ -2,13 +2,14 @@
 
 use {
     super::{
+        batches,
         connection::Connection,
         item::Item,
-        job::{Job, Lease, Verdicts, rejection},
+        job::{Job, Settling, Verdicts, rejection},
     },
     crate::{
         Error,
-        state::{MAX_REASON_BYTES, Verdict},
+        state::{MAX_REASON_BYTES, Settlement, Verdict},
         wire::Request,
     },
     core::time::Duration,
@@ -18,7 +19,6 @@ use {
     },
     mosaik_state::work::clip,
     serde::{Deserialize, Serialize},
-    tokio::time::Instant,
 };
 
 /// The lease of a topic's job.
@@ -83,35 +83,31 @@ impl TopicLease {
         if history != self.history {
             return Err(Error::Stale);
         }
-        let mut error = None;
         let verdict = match action {
             Action::Renew => Verdict::Extend {
                 lease_ms: self.lease_ms,
             },
             Action::Done => Verdict::Ack,
             Action::Retry(delay, why) => {
-                error = why.map(|why| clip(&why, MAX_REASON_BYTES).to_owned());
-                Verdict::Retry {
-                    delay_ms: delay.map_or(self.backoff_ms, millis),
+                let delay_ms = delay.map_or(self.backoff_ms, millis);
+                match why.map(|why| clip(&why, MAX_REASON_BYTES).to_owned()) {
+                    Some(error) => Verdict::Fail { delay_ms, error },
+                    None => Verdict::Retry { delay_ms },
                 }
             }
             Action::Release => Verdict::Release,
             Action::Reject(why) => rejection(why),
         };
-        let lease = Lease {
-            verdicts: verdicts.clone(),
-            offset: self.offset,
-            token: self.token,
+        let settling = Settling {
+            settlement: Settlement {
+                offset: self.offset,
+                token: self.token,
+                verdict,
+            },
             resets,
-            deliveries: 0,
-            length: self.length(),
-            asked: Instant::now(),
-            fallback: None,
-            error,
+            id: self.id.map(LeaseId::number),
         };
-        lease
-            .send_with_id(Some(verdict), self.id.map(LeaseId::number))
-            .await
+        batches::submit(verdicts, Ok(Some(settling))).await
     }
 }
 

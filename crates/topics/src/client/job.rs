@@ -22,10 +22,10 @@ use {
 pub(super) type Verdicts = mpsc::Sender<Queued<Option<Settling>, Result<(), Error>>>;
 
 pub(super) struct Settling {
-    settlement: Settlement,
+    pub(super) settlement: Settlement,
     /// See [`Lease::resets`].
-    resets: u64,
-    id: Option<u128>,
+    pub(super) resets: u64,
+    pub(super) id: Option<u128>,
 }
 
 /// Builds the operation that settles `batch`. Uses the shorter `Settle` unless a settlement has an
@@ -99,18 +99,7 @@ pub(super) struct Lease {
 }
 
 impl Lease {
-    pub(super) fn send(
-        &self,
-        verdict: Option<Verdict>,
-    ) -> impl Future<Output = Result<(), Error>> + use<> {
-        self.send_with_id(verdict, None)
-    }
-
-    pub(super) fn send_with_id(
-        &self,
-        verdict: Option<Verdict>,
-        id: Option<u128>,
-    ) -> impl Future<Output = Result<(), Error>> + use<> {
+    fn send(&self, verdict: Option<Verdict>) -> impl Future<Output = Result<(), Error>> + use<> {
         let verdict = match (verdict, self.error.clone()) {
             (Some(Verdict::Retry { delay_ms }), Some(error)) => {
                 Some(Verdict::Fail { delay_ms, error })
@@ -126,7 +115,7 @@ impl Lease {
                     verdict,
                 },
                 resets: self.resets,
-                id,
+                id: None,
             })),
         )
     }

@@ -12,7 +12,10 @@ use {
     mosaik_primitives::{Datum, shape::Reading},
     mosaik_state::collections::{Schema, Schemas},
     mosaik_storage::segments::Record,
-    std::sync::Arc,
+    std::{
+        collections::{BTreeMap, btree_map::Entry},
+        sync::Arc,
+    },
 };
 
 pub(super) fn schema_of<T: Datum>(target: &TopicRef) -> Schema {
@@ -95,7 +98,7 @@ pub(super) struct Decoder {
     ours: Schema,
     types: Arc<Types>,
     /// The conversions that have been needed so far.
-    readings: Vec<(u32, Result<Reading, String>)>,
+    readings: BTreeMap<u32, Result<Reading, String>>,
 }
 
 impl Decoder {
@@ -103,48 +106,33 @@ impl Decoder {
         Self {
             ours: schema_of::<T>(target),
             types: Arc::default(),
-            readings: Vec::new(),
+            readings: BTreeMap::new(),
         }
     }
 
     pub(super) fn update(&mut self, types: Arc<Types>) -> Result<(), Error> {
         if !Arc::ptr_eq(&types, &self.types) {
             types.check_reader(types.schemas.form_of(&self.ours))?;
-            (self.types, self.readings) = (types, Vec::new());
+            (self.types, self.readings) = (types, BTreeMap::new());
         }
         Ok(())
     }
 
     pub(super) fn decode<T: Datum>(&mut self, record: &Record<'_>) -> Result<Item<T>, String> {
-        if self
-            .readings
-            .iter()
-            .all(|(schema, _)| *schema != record.schema)
-        {
-            let ours = self.types.schemas.form_of(&self.ours);
-            let reading = if record.schema == 0 {
-                Some(Ok(Reading::default()))
-            } else {
-                reading_of(&self.types.schemas, record.schema, ours)
-            };
-            self.readings.push((
-                record.schema,
-                reading
-                    .ok_or("the topic does not have the item's type")?
-                    .map(|reading| ours.complete(reading)),
-            ));
-        }
-        let (_, reading) = self
-            .readings
-            .iter()
-            .find(|(schema, _)| *schema == record.schema)
-            .expect("it is there now");
-        Ok(Item::new(
-            record,
-            reading
-                .as_ref()?
-                .decode(record.value)
-                .map_err(|why| why.to_string())?,
-        ))
+        let reading = match self.readings.entry(record.schema) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => {
+                let ours = self.types.schemas.form_of(&self.ours);
+                let reading = if record.schema == 0 {
+                    Some(Ok(Reading::default()))
+                } else {
+                    reading_of(&self.types.schemas, record.schema, ours)
+                };
+                let reading = reading.ok_or("the topic does not have the item's type")?;
+                new.insert(reading.map(|reading| ours.complete(reading)))
+            }
+        };
+        let value = reading.as_ref()?.decode::<T>(record.value);
+        Ok(Item::new(record, value.map_err(|why| why.to_string())?))
     }
 }
