@@ -79,11 +79,11 @@ impl Default for Encoded {
 
 impl Encoded {
     fn push<D: Datum>(
-        &mut self,
+        mut self,
         datum: &D,
         audience: Audience,
         max: usize,
-    ) -> Result<(), WriteRejection> {
+    ) -> Result<Self, WriteRejection> {
         let start = self.bytes.len();
         datum
             .encode_for(audience, &mut self.bytes)
@@ -99,12 +99,11 @@ impl Encoded {
             WriteRejection::Encoding(EncodeError::SerdeSerCustom)
         })?;
         self.ends.push(self.bytes.len());
-        Ok(())
+        Ok(self)
     }
 
-    pub(super) fn key<K: Key>(mut self, key: &K) -> Result<Self, WriteRejection> {
+    pub(super) fn key<K: Key>(self, key: &K) -> Result<Self, WriteRejection> {
         self.push(key, Audience::Bytewise, MAX_KEY_BYTES)
-            .map(|()| self)
     }
 
     /// Appends a key that is already encoded.
@@ -114,9 +113,8 @@ impl Encoded {
         self
     }
 
-    pub(super) fn value<V: Value>(mut self, value: &V) -> Result<Self, WriteRejection> {
+    pub(super) fn value<V: Value>(self, value: &V) -> Result<Self, WriteRejection> {
         self.push(value, Audience::Anyone, MAX_VALUE_BYTES)
-            .map(|()| self)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &[u8]> {

@@ -5,10 +5,10 @@ use {
     crate::{
         Error, Integer, Key, Map, Transaction, Unreadable, Value, Version,
         error::WriteRejection,
-        reading::{replacing::Exchange, try_key, unreadable::Place},
+        reading::{replacing::Exchange, unreadable::Place},
         remote::{Listing, Remote, Watch, unreadable},
         state::{self, Item, KeyedOperation, Raw, timers::millis},
-        types::map::{Conflicts, entry, exchange_at},
+        types::map::{Conflicts, exchange_at, nth_entry},
         value::Encoded,
         wire::Selection,
     },
@@ -103,10 +103,7 @@ client!(typed [K: Key, V: Value] MapClient<K, V>);
 
 impl<K: Key, V: Value> MapClient<K, V> {
     fn entry(remote: &Remote, item: &Item) -> Result<(K, V), Unreadable> {
-        Ok((
-            try_key(item.key())?,
-            remote.try_value(Place::key::<K>(), item)?,
-        ))
+        remote.map_entry(item)
     }
 
     fn check_replaced(remote: &Remote, item: &Item) -> Result<(), WriteRejection> {
@@ -142,9 +139,9 @@ impl<K: Key, V: Value> MapClient<K, V> {
         self.remote.watch(Selection::All, Self::entry)
     }
 
-    async fn put(&self, key: &K, value: &V, ttl: Option<u64>) -> Result<Version, Error<()>> {
+    async fn put(&self, key: &K, value: &V, ttl: Option<Duration>) -> Result<Version, Error<()>> {
         let encoded = Encoded::default().key(key)?.value(value)?;
-        let operation = KeyedOperation::Insert(entry(&encoded, 0, ttl));
+        let operation = KeyedOperation::Insert(nth_entry(&encoded, 0, ttl));
         self.remote
             .replace::<V>(&[encoded.nth(0)], Self::check_replaced, operation)
             .await
@@ -162,7 +159,7 @@ impl<K: Key, V: Value> MapClient<K, V> {
         value: V,
         ttl: Duration,
     ) -> Result<Version, Error<()>> {
-        self.put(&key, &value, Some(millis(ttl))).await
+        self.put(&key, &value, Some(ttl)).await
     }
 
     /// Inserts several entries atomically. Together they may take up to 16 MiB.
@@ -176,7 +173,7 @@ impl<K: Key, V: Value> MapClient<K, V> {
                 all.key(&key)?.value(&value)
             })?;
         let entries = (0..encoded.iter().count() / 2)
-            .map(|nth| entry(&encoded, nth, None))
+            .map(|nth| nth_entry(&encoded, nth, None))
             .collect();
         let keys: Vec<_> = encoded.iter().step_by(2).collect();
         self.remote
@@ -249,7 +246,7 @@ impl<K: Key, V: Integer> MapClient<K, V> {
         // With an id, have the sum recorded, because a dynamic client's repeat returns it.
         let answer = self
             .remote
-            .send(operation, None, self.remote.has_write_id());
+            .send(operation, None, self.remote.write_id.is_some());
         Ok(answer.await?.version())
     }
 }

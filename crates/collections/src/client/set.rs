@@ -7,7 +7,7 @@ use {
         reading::try_key,
         remote::{Listing, Remote, Watch},
         state::{KeyedOperation, Raw, timers::millis},
-        types::set::entry,
+        types::map::entry,
         value::Encoded,
         wire::Selection,
     },
@@ -49,7 +49,7 @@ impl<K: Key> SetClient<K> {
     pub async fn insert(&self, value: K) -> Result<Version, Error<()>> {
         let key = encode_key(&value)?;
         self.remote
-            .write(KeyedOperation::Insert(entry(key.last(), None)))
+            .write(KeyedOperation::Insert(entry(key.last(), &[], None)))
             .await
     }
 
@@ -57,7 +57,7 @@ impl<K: Key> SetClient<K> {
     pub async fn insert_with_ttl(&self, value: K, ttl: Duration) -> Result<Version, Error<()>> {
         let key = encode_key(&value)?;
         self.remote
-            .write(KeyedOperation::Insert(entry(key.last(), Some(ttl))))
+            .write(KeyedOperation::Insert(entry(key.last(), &[], Some(ttl))))
             .await
     }
 
@@ -66,7 +66,8 @@ impl<K: Key> SetClient<K> {
         let values = values
             .into_iter()
             .try_fold(Encoded::default(), |all, value| all.key(&value))?;
-        let operation = KeyedOperation::Extend(values.iter().map(|key| entry(key, None)).collect());
+        let operation =
+            KeyedOperation::Extend(values.iter().map(|key| entry(key, &[], None)).collect());
         self.remote.write(operation).await
     }
 

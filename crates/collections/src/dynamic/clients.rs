@@ -4,7 +4,7 @@ use {
     super::{
         CollectionType, DynamicClaim, Kind,
         codec::{Codec, Pair},
-        edits::{Edits, MapChange, Writer, entry, map_writes, queue_writes},
+        edits::{Edits, MapChange, Writer, map_writes, queue_writes},
         queue::{self, pushed},
         replacing::check_replaced,
     },
@@ -22,6 +22,7 @@ use {
             CellKind, Item, Keyed, KeyedOperation, MapKind, QueueOperation, Raw, Repair, SetKind,
             Single, SingleOperation,
         },
+        types::map::entry,
         wire::{Selection, Window},
     },
     bytes::Bytes,

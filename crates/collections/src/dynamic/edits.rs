@@ -6,8 +6,8 @@ use {
         Error, Version,
         error::invalid,
         reading::ContentAccess,
-        state::{Edit, Entry, Integer, Item, Keyed, KeyedOperation, MapKind, Raw, timers::millis},
-        types::map::Conflicts,
+        state::{Edit, Integer, Item, Keyed, KeyedOperation, MapKind, Raw},
+        types::map::{Conflicts, entry},
     },
     core::time::Duration,
     mosaik_peers::dynamic::Value,
@@ -472,14 +472,6 @@ pub(super) trait Edits {
             .ok()
             .flatten()
             .ok_or(Error::Unknown(()))
-    }
-}
-
-pub(super) fn entry<'a>(key: &'a [u8], value: &'a [u8], ttl: Option<Duration>) -> Entry<'a> {
-    Entry {
-        key: Raw(key),
-        value: Raw(value),
-        ttl: ttl.map(millis),
     }
 }
 

@@ -100,10 +100,10 @@ impl<K: Key, V: Value> Entries<(K, V)> for Map<K, V> {
 
     fn read(
         access: &ContentAccess<Self::State>,
-        place: Place,
+        _: Place,
         item: &Item,
     ) -> Result<(K, V), Unreadable> {
-        Ok((try_key(item.key())?, access.try_value(place, item)?))
+        access.map_entry(item)
     }
 
     fn write((key, value): &(K, V)) -> Result<Moved, WriteRejection> {

@@ -167,6 +167,12 @@ impl<S: State> ContentAccess<S> {
         value.map_err(|why| self.unreadable(place, item, why))
     }
 
+    /// Decodes the key and the value of a map's item.
+    pub(super) fn map_entry<K: Key, V: Value>(&self, item: &Item) -> Result<(K, V), Unreadable> {
+        let key = try_key(item.key())?;
+        Ok((key, self.try_value(Place::key::<K>(), item)?))
+    }
+
     /// Describes an item that cannot be decoded.
     pub(super) fn unreadable(&self, place: Place, item: &Item, why: String) -> Unreadable {
         self.reader.has_read_foreign.store(true, Ordering::Relaxed);
@@ -242,11 +248,6 @@ impl<S: State> ContentAccess<S> {
                 Ok(Reading::default())
             }
         }
-    }
-
-    /// Decodes a key. Failures return `None` and are logged.
-    pub(super) fn key<K: Key>(&self, bytes: &[u8]) -> Option<K> {
-        self.reader.hidden.hide(try_key(bytes))
     }
 
     /// Returns a predicate that matches items holding `value`, or `None` if no item can.

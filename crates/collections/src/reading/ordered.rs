@@ -3,7 +3,7 @@
 //! The sorted index is built by the first range query and updated by later ones, never by writes.
 
 use {
-    super::ContentAccess,
+    super::{ContentAccess, try_key},
     crate::{
         OrderedKey,
         state::{Item, State, Table, Tabled},
@@ -50,7 +50,7 @@ impl<S: State + Tabled> ContentAccess<S> {
         };
         let gone = before.without(&table).map(|item| (item, None));
         for (item, new) in gone.chain(table.without(&before).map(|item| (item, Some(item)))) {
-            if let Some(key) = self.key::<K>(item.key()) {
+            if let Some(key) = self.reader.hidden.hide(try_key::<K>(item.key())) {
                 match found(&key).or(new) {
                     Some(item) => items.insert(key, item.clone()),
                     None => items.remove(&key),

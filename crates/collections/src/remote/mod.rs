@@ -214,10 +214,6 @@ impl Remote {
         }
     }
 
-    pub(crate) const fn has_write_id(&self) -> bool {
-        self.write_id.is_some()
-    }
-
     pub(crate) fn with_timeout(&self, timeout: Duration) -> Self {
         Self {
             batcher: Arc::new(self.batcher.with_timeout(timeout)),

@@ -74,12 +74,12 @@ impl<S: Delete> Replicated<S> {
         self.gate
             .check_grants(&[Need::Write])
             .await
-            .map_err(|error| manage_error(&error))?;
+            .map_err(manage_error)?;
         self.confirm_majority().await?;
         let is_sealed = self.store.read().succession.migration().is_some();
         if is_sealed {
             let discarded = self.transition(Transition::Discard);
-            discarded.await.map_err(|error| manage_error(&error))?;
+            discarded.await.map_err(manage_error)?;
         }
         let cleared = match S::deletion() {
             _ if is_sealed && self.len() > 0 => return Err(ManageError::InUse),
@@ -92,7 +92,7 @@ impl<S: Delete> Replicated<S> {
             Deletion::IfAlone | Deletion::IfEmpty => return Err(ManageError::InUse),
         };
         if let Some(cleared) = cleared {
-            let version = cleared.await.map_err(|error| manage_error(&error))?;
+            let version = cleared.await.map_err(manage_error)?;
             if !version.applied() && self.len() > 0 {
                 return Err(ManageError::NotAllowed);
             }
@@ -136,16 +136,13 @@ impl<S: Delete> Replicated<S> {
 
     async fn confirm_majority(&self) -> Result<(), ManageError> {
         self.group.await_online().await?;
-        self.gate
-            .barrier()
-            .await
-            .map_err(|error| manage_error(&error))
+        self.gate.barrier().await.map_err(manage_error)
     }
 }
 
-fn manage_error(error: &Error<()>) -> ManageError {
+fn manage_error(error: Error<()>) -> ManageError {
     match error {
-        Error::Denied((), why) => ManageError::Denied(why.clone()),
+        Error::Denied((), why) => ManageError::Denied(why),
         Error::NotAllowed(()) | Error::Fenced(()) => ManageError::NotAllowed,
         Error::OtherType(..) => ManageError::OtherType,
         Error::NetworkDown | Error::Halted(..) => ManageError::Ended,

@@ -229,6 +229,11 @@ impl<S: State> Replicated<S> {
         Some(Mismatch::of_collections(ours, theirs))
     }
 
+    /// Returns whether the collection already knows the id of the write with this tag.
+    fn is_repeat(&self, tag: Option<&Tag>) -> bool {
+        tag.is_some_and(|tag| self.store.read().knows_id(tag))
+    }
+
     /// Submits an operation for replication, even if the future is never polled. An operation waits
     /// to be polled only if other commands must precede it, see [`Replicated::prepare`].
     pub(super) fn submit<T: Send + Sync + 'static>(
@@ -250,8 +255,7 @@ impl<S: State> Replicated<S> {
         let needs_salt = operation.as_ref().is_ok_and(S::Merge::grants) && self.needs_salt();
         // A repeat is exempt from the size limit. It stores nothing, and refusing it would imply
         // that the write has not run.
-        let is_repeat = tag.is_some_and(|tag| self.store.read().knows_id(tag));
-        let grows = !is_repeat && operation.as_ref().is_ok_and(S::grows);
+        let grows = !self.is_repeat(tag) && operation.as_ref().is_ok_and(S::grows);
         let commands = operation
             .map_err(WriteRejection::clone)
             .and_then(|operation| self.tagged_commands(operation, tag))
@@ -374,7 +378,7 @@ impl<S: State> Replicated<S> {
             return Err(WriteRejection::OtherType(mismatch));
         }
         // A repeat stores nothing.
-        if !tag.is_some_and(|tag| self.store.read().knows_id(tag)) {
+        if !self.is_repeat(tag) {
             self.check_readable(&operation)?;
         }
         let schema = self.value_type();

@@ -381,7 +381,6 @@ struct Watcher<S: State> {
     /// Notified when commands are applied.
     applied: Option<watch::Receiver<()>>,
     waiting: Option<Waiting>,
-    is_first: bool,
 }
 
 impl<S: State> Watcher<S> {
@@ -392,7 +391,6 @@ impl<S: State> Watcher<S> {
             steps: std::vec::IntoIter::default(),
             applied: Some(applied),
             waiting: None,
-            is_first: since.is_none(),
             shared,
         }
     }
@@ -402,8 +400,7 @@ impl<S: State> Watcher<S> {
             match self.shared.store.after(self.seen) {
                 Ok(steps) => self.steps = steps.into_iter(),
                 Err((state, version, epoch)) => {
-                    self.seen = Some((version, epoch));
-                    let has_missed = !core::mem::take(&mut self.is_first);
+                    let has_missed = self.seen.replace((version, epoch)).is_some();
                     return Some(RawUpdate::Content(state, version, has_missed));
                 }
             }

@@ -116,8 +116,7 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         _: u64,
         item: &Item,
     ) -> Result<(K, V), Unreadable> {
-        let key = try_key(item.key())?;
-        Ok((key, shared.try_value(Place::key::<K>(), item)?))
+        shared.map_entry(item)
     }
 
     pub(crate) fn value(&self, item: &Item) -> Result<V, Unreadable> {
@@ -262,14 +261,14 @@ impl<K: Key, V: Value> Map<K, V, true> {
         ttl: Duration,
     ) -> impl Future<Output = Result<Version, Error<(K, V)>>> + Send + Sync + 'static + use<K, V>
     {
-        self.put(key, value, Some(millis(ttl)))
+        self.put(key, value, Some(ttl))
     }
 
     fn put(
         &self,
         key: K,
         value: V,
-        ttl: Option<u64>,
+        ttl: Option<Duration>,
     ) -> impl Future<Output = Result<Version, Error<(K, V)>>> + Send + Sync + 'static + use<K, V>
     {
         let encoded = self
@@ -278,7 +277,7 @@ impl<K: Key, V: Value> Map<K, V, true> {
             .and_then(|key| self.overwriting(key, &value));
         let operation = encoded
             .as_ref()
-            .map(|encoded| KeyedOperation::Insert(entry(encoded, 0, ttl)));
+            .map(|encoded| KeyedOperation::Insert(nth_entry(encoded, 0, ttl)));
         self.shared.submit((key, value), operation)
     }
 
@@ -416,7 +415,7 @@ impl<K: Key, V: Value> Map<K, V, true> {
                 self.overwriting(keys.append(encoded, key)?, value)
             });
         let operation = encoded.as_ref().map(|encoded| {
-            let each = (0..entries.len()).map(|nth| entry(encoded, nth, None));
+            let each = (0..entries.len()).map(|nth| nth_entry(encoded, nth, None));
             KeyedOperation::Extend(each.collect())
         });
         self.shared.submit_some(entries, operation)
@@ -494,11 +493,15 @@ pub(crate) fn exchange_at<'a>(key: &'a [u8], exchange: &'a Exchange) -> KeyedOpe
     }
 }
 
-/// Returns the `nth` key-value pair in `encoded`.
-pub(crate) fn entry(encoded: &Encoded, nth: usize, ttl: Option<u64>) -> Entry<'_> {
+pub(crate) fn entry<'a>(key: &'a [u8], value: &'a [u8], ttl: Option<Duration>) -> Entry<'a> {
     Entry {
-        key: Raw(encoded.nth(2 * nth)),
-        value: Raw(encoded.nth(2 * nth + 1)),
-        ttl,
+        key: Raw(key),
+        value: Raw(value),
+        ttl: ttl.map(millis),
     }
+}
+
+/// Returns the `nth` key-value pair in `encoded`.
+pub(crate) fn nth_entry(encoded: &Encoded, nth: usize, ttl: Option<Duration>) -> Entry<'_> {
+    entry(encoded.nth(2 * nth), encoded.nth(2 * nth + 1), ttl)
 }

@@ -1,14 +1,12 @@
 //! [`Set`]: a replicated set.
 
 use {
-    super::handle::handle,
+    super::{handle::handle, map::entry},
     crate::{
         CollectionConfig, Error, Key, StoreId, Unreadable, Version,
         reading::try_key,
         replicated::{Blueprint, Opening, Replicated, Role, Typed},
-        state::{
-            Entry, Item, KeyHasher, Keyed, KeyedOperation, Raw, Schema, SetKind, timers::millis,
-        },
+        state::{Item, KeyHasher, Keyed, KeyedOperation, Raw, Schema, SetKind, timers::millis},
         type_names,
         value::Encoded,
     },
@@ -140,7 +138,7 @@ impl<T: Key> Set<T, true> {
         let encoded = self.shared.encode_key(&value);
         let operation = encoded
             .as_ref()
-            .map(|encoded| KeyedOperation::Insert(entry(encoded.nth(0), None)));
+            .map(|encoded| KeyedOperation::Insert(entry(encoded.nth(0), &[], None)));
         self.shared.submit(value, operation)
     }
 
@@ -155,7 +153,7 @@ impl<T: Key> Set<T, true> {
         let encoded = self.shared.encode_key(&value);
         let operation = encoded
             .as_ref()
-            .map(|encoded| KeyedOperation::Insert(entry(encoded.nth(0), Some(ttl))));
+            .map(|encoded| KeyedOperation::Insert(entry(encoded.nth(0), &[], Some(ttl))));
         self.shared.submit(value, operation)
     }
 
@@ -188,7 +186,7 @@ impl<T: Key> Set<T, true> {
                 keys.append(encoded, value)
             });
         let operation = encoded.as_ref().map(|encoded| {
-            KeyedOperation::Extend(encoded.iter().map(|key| entry(key, None)).collect())
+            KeyedOperation::Extend(encoded.iter().map(|key| entry(key, &[], None)).collect())
         });
         self.shared.submit_some(values, operation)
     }
@@ -221,13 +219,5 @@ impl<T: Key> Set<T, true> {
             .as_ref()
             .map(|encoded| KeyedOperation::RemoveMany(encoded.iter().map(Raw).collect()));
         self.shared.submit_some(values, operation)
-    }
-}
-
-pub(crate) fn entry(key: &[u8], ttl: Option<Duration>) -> Entry<'_> {
-    Entry {
-        key: Raw(key),
-        value: Raw(&[]),
-        ttl: ttl.map(millis),
     }
 }

@@ -51,8 +51,10 @@ impl<S: Served> Backend for Replicated<S> {
         self.store.read().succession.handover().is_some()
     }
 
+    /// Returns whether writes may be repeated. Sessions begin only once the servers alone vote,
+    /// because until then the group may fork, and a write could run on both sides.
     fn offers_sessions(&self) -> bool {
-        self.can_use_sessions()
+        self.store.read().sessions.is_some() || self.group.shared().has_only_listed_voters()
     }
 
     fn need(&self, operation: &[u8]) -> Need {
@@ -290,7 +292,7 @@ impl<S: Served> Replicated<S> {
                 };
                 let writer = remarked.as_ref().unwrap_or(writer);
                 Ok::<_, Fault>(
-                    (self.has_claim_of(write) || self.is_repeat(write))
+                    (self.has_claim_of(write) || self.is_repeat(write.tag.as_ref()))
                         .then(|| writer.submit_tagged((), Ok(operation), write.tag.as_ref())),
                 )
             }));
@@ -359,12 +361,6 @@ impl<S: Served> Replicated<S> {
                     .claimed_job(*claim)
                     .is_some_and(|item| item.key() == key)
         })
-    }
-
-    fn is_repeat(&self, write: &Write) -> bool {
-        write
-            .tag
-            .is_some_and(|tag| self.store.read().knows_id(&tag))
     }
 
     /// Returns the job of the claim with this number, if the claim holds.

@@ -34,7 +34,10 @@ use {
     mosaik_peers::{
         peer::PeerInfo,
         tickets::{Denial, Policy},
-        util::{GroupId, slots::Slots},
+        util::{
+            GroupId,
+            slots::{Slot, Slots},
+        },
     },
     mosaik_state::cluster::grants::Need,
     parking_lot::Mutex,
@@ -165,21 +168,21 @@ fn serve(site: &Arc<Site>) -> Handlers {
         .with_function_id(CALL)
         .with_max_concurrent(MAX_CALLS);
     let calls = calls.serve(move |call: Received<Call<Request>>, context| {
-let site = weak.upgrade();
-positional::reply(async move {
-let call = call.known()?;
-let (site, is_write) = (site.ok_or(Fault::Offline)?, call.body.is_write());
-let service = find(&site, &call, &context)?;
-let client = Sender { peer: context.caller_info().clone(), history: call.history };
-let reply = tokio::select! {
+        let site = weak.upgrade();
+        positional::reply(async move {
+            let call = call.known()?;
+            let (site, is_write) = (site.ok_or(Fault::Offline)?, call.body.is_write());
+            let service = find(&site, &call, &context)?;
+            let client = Sender { peer: context.caller_info().clone(), history: call.history };
+            let reply = tokio::select! {
                 biased;
                 reply = service.reply(&site, &client, call.stamp, call.sequence, call.witness, call.body) => reply?,
                 () = site.functions.closing(), if !is_write => return Err(Refusal::from(Fault::Offline)),
             };
-let local = site.discovery.links().local_id();
-Ok(Reply { proof: wire::proof(service.replica.group().config(), &local, context.caller().id()), ..reply })
-})
-});
+            let local = site.discovery.links().local_id();
+            Ok(Reply { proof: wire::proof(service.replica.group().config(), &local, context.caller().id()), ..reply })
+        })
+    });
     let scans = site
         .functions
         .handler()
@@ -252,6 +255,12 @@ struct Outlet<'a> {
 }
 
 impl Outlet<'_> {
+    /// Waits until the client may be sent another snapshot.
+    async fn snapshot_slot(&self) -> Slot<'_> {
+        let snapshots = &self.site.services.snapshots;
+        snapshots.acquire(*self.client.peer.id()).await
+    }
+
     async fn send(&self, page: Page) -> Result<(), Fault> {
         let Sender { peer, history } = &self.client;
         let discovery = &self.site.discovery;

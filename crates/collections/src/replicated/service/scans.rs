@@ -11,6 +11,7 @@ use {
             Window, pack,
         },
     },
+    bytes::Bytes,
     core::pin::pin,
     std::{borrow::Cow, collections::BTreeMap},
     tokio::time::{Instant, sleep_until, timeout},
@@ -134,6 +135,15 @@ impl<S: Served> Scanner<'_, S> {
             .await
     }
 
+    async fn send_items(
+        &mut self,
+        version: u64,
+        items: Vec<Bytes>,
+        is_last: bool,
+    ) -> Result<(), Fault> {
+        self.send(version, Part::Content { items, is_last }).await
+    }
+
     /// Orders text by its bytes, and unsigned integers by their size.
     fn rank(&self, key: &[u8]) -> (usize, Vec<u8>) {
         match (&self.selection, postcard::from_bytes::<&[u8]>(key)) {
@@ -144,8 +154,7 @@ impl<S: Served> Scanner<'_, S> {
 
     /// Sends one page. The table has no order, so every page examines all keys.
     async fn window(&mut self, window: &Window) -> Result<(), Fault> {
-        let (snapshots, peer) = (&self.out.site.services.snapshots, self.out.client.peer.id());
-        let _permit = timeout(HEARTBEAT, snapshots.acquire(*peer))
+        let _permit = timeout(HEARTBEAT, self.out.snapshot_slot())
             .await
             .map_err(|_| Fault::Overloaded)?;
         let (state, version, _) = self.replica.store.full_content();
@@ -173,18 +182,12 @@ impl<S: Served> Scanner<'_, S> {
         });
         let items: Vec<_> = fitting.map(pack).collect();
         let is_last = items.len() == total;
-        self.send(version, Part::Content { items, is_last }).await
+        self.send_items(version, items, is_last).await
     }
 
     /// Sends a snapshot, and returns its version and the history's epoch.
     async fn content(&mut self) -> Result<(u64, u64), Fault> {
-        let mut permit = pin!(
-            self.out
-                .site
-                .services
-                .snapshots
-                .acquire(*self.out.client.peer.id())
-        );
+        let mut permit = pin!(self.out.snapshot_slot());
         let _permit = loop {
             match timeout(HEARTBEAT, &mut permit).await {
                 Ok(permit) => break permit,
@@ -208,26 +211,13 @@ impl<S: Served> Scanner<'_, S> {
                 || is_pause && self.sent_at.elapsed() >= HEARTBEAT
             {
                 bytes = 0;
-                self.send(
-                    version,
-                    Part::Content {
-                        items: core::mem::take(&mut items),
-                        is_last: false,
-                    },
-                )
-                .await?;
+                self.send_items(version, core::mem::take(&mut items), false)
+                    .await?;
             } else if is_pause {
                 tokio::task::yield_now().await;
             }
         }
-        self.send(
-            version,
-            Part::Content {
-                items,
-                is_last: true,
-            },
-        )
-        .await?;
+        self.send_items(version, items, true).await?;
         Ok((version, epoch))
     }
 }

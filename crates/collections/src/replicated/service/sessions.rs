@@ -55,12 +55,6 @@ pub(super) fn tagged(mut request: Request, client: &PeerId, sequence: Option<Seq
 }
 
 impl<S: Served> Replicated<S> {
-    /// Returns whether writes may be repeated. Sessions begin only once the servers alone vote,
-    /// because until then the group may fork, and a write could run on both sides.
-    pub(super) fn can_use_sessions(&self) -> bool {
-        self.store.read().sessions.is_some() || self.group.shared().has_only_listed_voters()
-    }
-
     /// Fails if the claim with this tag was skipped because the table of ids was full.
     pub(super) fn check_claim(&self, tag: Option<&Tag>) -> Result<(), Fault> {
         match tag.map(|tag| self.store.read().recall(tag)) {
