@@ -19,7 +19,7 @@ use {
         io::{self, Read, Write},
         ops::Range,
         sync::{
-            Arc, Mutex, PoisonError,
+            Arc, OnceLock,
             atomic::{AtomicU64, Ordering},
         },
         time::Instant,
@@ -78,14 +78,6 @@ impl StateMachine for Counts {
     }
 }
 
-/// The killed leader and the failover that followed.
-#[derive(Clone, Copy, Debug)]
-struct Killed {
-    node: usize,
-    /// The new leader's node index, and the time from the kill to the first commit after it.
-    takeover: Option<(usize, Duration)>,
-}
-
 struct Member {
     node: usize,
     runtime: Arc<NodeRuntime>,
@@ -99,7 +91,10 @@ pub(crate) struct Counting {
     members: Vec<Member>,
     /// The highest total that any member has read from the group.
     counted: Arc<AtomicU64>,
-    killed: Mutex<Option<Killed>>,
+    /// The node index of the leader that was killed.
+    killed: OnceLock<usize>,
+    /// The new leader's node index, and the time from the kill to the first commit after it.
+    takeover: OnceLock<(usize, Duration)>,
 }
 
 pub(crate) struct GroupReport {
@@ -147,7 +142,8 @@ impl Counting {
         Ok(Self {
             members,
             counted: Arc::default(),
-            killed: Mutex::new(None),
+            killed: OnceLock::new(),
+            takeover: OnceLock::new(),
         })
     }
 
@@ -181,10 +177,7 @@ impl Counting {
         };
         leader.runtime.kill();
         let at = Instant::now();
-        self.set_killed(Killed {
-            node: leader.node,
-            takeover: None,
-        });
+        self.killed.get_or_init(|| leader.node);
         let Some(member) = self.alive().next() else {
             return;
         };
@@ -198,10 +191,7 @@ impl Counting {
             if member.group.execute(again).await.is_ok()
                 && let Some(next) = self.leader()
             {
-                self.set_killed(Killed {
-                    node: leader.node,
-                    takeover: Some((next, at.elapsed())),
-                });
+                self.takeover.get_or_init(|| (next, at.elapsed()));
                 return;
             }
             sleep(COUNT_INTERVAL).await;
@@ -209,20 +199,17 @@ impl Counting {
     }
 
     pub(crate) fn killed(&self) -> Option<usize> {
-        self.kill().map(|killed| killed.node)
+        self.killed.get().copied()
     }
 
     /// Returns the group's state for the demo's display, or `None` if the demo has no group.
     pub(crate) fn sample(&self) -> Option<GroupSample> {
         self.members.first()?;
-        let killed = self.kill();
         Some(GroupSample {
             counted: self.counted.load(Ordering::Relaxed),
             leader: self.leader(),
-            killed: killed.map(|killed| killed.node),
-            takeover: killed
-                .and_then(|killed| killed.takeover)
-                .map(|(_, took)| took),
+            killed: self.killed(),
+            takeover: self.takeover.get().map(|(_, took)| *took),
         })
     }
 
@@ -245,11 +232,10 @@ impl Counting {
             Ok(counts) => self.fault(counts),
             Err(error) => Some(error.to_string()),
         };
-        let killed = self.kill();
         Some(GroupReport {
             counted: counts.map_or(0, |counts| counts.values().sum()),
-            killed: killed.map(|killed| killed.node),
-            takeover: killed.and_then(|killed| killed.takeover),
+            killed: self.killed(),
+            takeover: self.takeover.get().copied(),
             fault,
         })
     }
@@ -282,14 +268,6 @@ impl Counting {
         alive
             .find(|member| member.group.is_leader())
             .map(|member| member.node)
-    }
-
-    fn kill(&self) -> Option<Killed> {
-        *self.killed.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn set_killed(&self, killed: Killed) {
-        *self.killed.lock().unwrap_or_else(PoisonError::into_inner) = Some(killed);
     }
 }
 

@@ -58,11 +58,11 @@ pub(crate) struct Nodes {
 }
 
 /// A node's counters, which the terminal display reads periodically.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) items: AtomicU64,
     bytes: AtomicU64,
-    clean: AtomicBool,
+    is_faulty: AtomicBool,
     stop: CancellationToken,
 }
 
@@ -115,15 +115,7 @@ impl Nodes {
                 runtimes.push(None);
             }
         }
-        let tally = || {
-            Arc::new(Tally {
-                items: AtomicU64::new(0),
-                bytes: AtomicU64::new(0),
-                clean: AtomicBool::new(true),
-                stop: CancellationToken::new(),
-            })
-        };
-        let tallies: Vec<_> = networks.iter().map(|_| tally()).collect();
+        let tallies: Vec<Arc<Tally>> = networks.iter().map(|_| Arc::default()).collect();
         let members = networks.iter().zip(&runtimes).zip(&tallies).enumerate();
         let members = members.filter_map(|(node, ((network, runtime), tally))| {
             Some((node, network, runtime.as_ref()?, tally))
@@ -170,7 +162,7 @@ impl Nodes {
                 knows: ids.iter().map(|id| catalog.get(id).is_some()).collect(),
                 items: tally.items.load(Ordering::Relaxed),
                 bytes: tally.bytes.load(Ordering::Relaxed),
-                clean: tally.clean.load(Ordering::Relaxed),
+                clean: !tally.is_faulty.load(Ordering::Relaxed),
                 rtt: if index == 0 {
                     ids.iter().filter_map(rtt).max()
                 } else {
@@ -417,6 +409,6 @@ async fn consume(mut consumer: Consumer<Reading>, tally: Arc<Tally>) -> Audit {
         tally
             .bytes
             .store(consumer.stats().bytes() as u64, Ordering::Relaxed);
-        tally.clean.store(audit.is_clean(), Ordering::Relaxed);
+        tally.is_faulty.store(!audit.is_clean(), Ordering::Relaxed);
     }
 }

@@ -1,4 +1,4 @@
-//! [`Combiner`]: turns the nodes' reports into one [`Overview`].
+//! [`combine`]: turns the nodes' reports into one [`Overview`].
 //!
 //! A remote node's report is untrusted, so arithmetic on its figures saturates.
 
@@ -57,65 +57,58 @@ impl Seen<'_> {
     }
 }
 
-/// Remembers what must outlast one overview.
-#[derive(Default)]
-pub(super) struct Combiner {
-    latencies: Latencies,
-}
-
-impl Combiner {
-    /// `own` is the report of the tool's own node, which only says which servers there are.
-    pub(super) fn combine(
-        &mut self,
-        seen: &[Seen<'_>],
-        own: Option<&Report>,
-        directories: &[StoppedDirectory],
-    ) -> Overview {
-        let up = seen.iter().filter(|seen| seen.state == NodeState::Up);
-        let pairs: Vec<_> = up
-            .filter_map(|it| Some((it.latest?, it.previous)))
-            .collect();
-        let reports: Vec<&Report> = pairs.iter().map(|(report, _)| *report).collect();
-        let with_own: Vec<_> = reports.iter().copied().chain(own).collect();
-        let own = own.map(|report| short(&report.node.id));
-        let roster = Roster::new(seen, &reports, own.as_deref());
-        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-        let mut overview = Overview {
-            time_ms: now.unwrap_or_default().as_millis() as u64,
-            problems: problems(&reports, &roster),
-            links: links(&reports, &roster),
-            streams: activity::streams(&pairs, &roster),
-            functions: activity::functions(&pairs, &roster, &mut self.latencies),
-            groups: activity::groups(&pairs, &roster),
-            plans: plans::combine(&reports, &roster),
-            ..Overview::default()
-        };
-        for report in reports {
-            add_lists(&mut overview, report, &roster);
-        }
-        overview
-            .tickets
-            .sort_by(|a, b| (&a.node, &a.name).cmp(&(&b.node, &b.name)));
-        overview
-            .waits
-            .sort_by(|a, b| (&a.node, &a.subject).cmp(&(&b.node, &b.subject)));
-        overview.refusals.sort_by_key(|refusal| refusal.ago_s);
-        overview.nodes = roster.into_nodes();
-        let networks = overview.nodes.iter().map(|node| node.network.clone());
-        let networks: BTreeSet<_> = networks.filter(|name| !name.is_empty()).collect();
-        overview.networks = networks.into_iter().collect();
-        let absent = overview.nodes.iter().filter_map(problem_of_node);
-        overview.problems.extend(absent);
-        overview
-            .problems
-            .extend(servers::uninspected(seen, &with_own));
-        overview
-            .problems
-            .extend(unserved::problems(directories, seen, &with_own));
-        let order = |it: &Problem| (it.severity, it.kind.clone(), it.subject.clone());
-        overview.problems.sort_by_cached_key(order);
-        overview
+/// `own` is the report of the tool's own node, which only says which servers there are.
+/// `latencies` outlasts one overview.
+pub(super) fn combine(
+    seen: &[Seen<'_>],
+    own: Option<&Report>,
+    directories: &[StoppedDirectory],
+    latencies: &mut Latencies,
+) -> Overview {
+    let up = seen.iter().filter(|seen| seen.state == NodeState::Up);
+    let pairs: Vec<_> = up
+        .filter_map(|it| Some((it.latest?, it.previous)))
+        .collect();
+    let reports: Vec<&Report> = pairs.iter().map(|(report, _)| *report).collect();
+    let with_own: Vec<_> = reports.iter().copied().chain(own).collect();
+    let own = own.map(|report| short(&report.node.id));
+    let roster = Roster::new(seen, &reports, own.as_deref());
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
+    let mut overview = Overview {
+        time_ms: now.unwrap_or_default().as_millis() as u64,
+        problems: problems(&reports, &roster),
+        links: links(&reports, &roster),
+        streams: activity::streams(&pairs, &roster),
+        functions: activity::functions(&pairs, &roster, latencies),
+        groups: activity::groups(&pairs, &roster),
+        plans: plans::combine(&reports, &roster),
+        ..Overview::default()
+    };
+    for report in reports {
+        add_lists(&mut overview, report, &roster);
     }
+    overview
+        .tickets
+        .sort_by(|a, b| (&a.node, &a.name).cmp(&(&b.node, &b.name)));
+    overview
+        .waits
+        .sort_by(|a, b| (&a.node, &a.subject).cmp(&(&b.node, &b.subject)));
+    overview.refusals.sort_by_key(|refusal| refusal.ago_s);
+    overview.nodes = roster.into_nodes();
+    let networks = overview.nodes.iter().map(|node| node.network.clone());
+    let networks: BTreeSet<_> = networks.filter(|name| !name.is_empty()).collect();
+    overview.networks = networks.into_iter().collect();
+    let absent = overview.nodes.iter().filter_map(problem_of_node);
+    overview.problems.extend(absent);
+    overview
+        .problems
+        .extend(servers::uninspected(seen, &with_own));
+    overview
+        .problems
+        .extend(unserved::problems(directories, seen, &with_own));
+    let order = |it: &Problem| (it.severity, it.kind.clone(), it.subject.clone());
+    overview.problems.sort_by_cached_key(order);
+    overview
 }
 
 fn problem_of_node(node: &Node) -> Option<Problem> {

@@ -4,6 +4,7 @@ use {
     super::{
         overview::{Plan, Server, Step},
         roster::{Roster, clean_name, clean_text, short},
+        servers::registry,
     },
     mosaik::{
         inspect::Report,
@@ -14,11 +15,7 @@ use {
 
 /// Prefers the registry's leader, which takes the steps, and then the servers that follow one.
 fn authority(report: &Report) -> (bool, bool) {
-    let registry = report
-        .groups
-        .iter()
-        .find(|group| group.group.name == "mosaik.keepers");
-    let leader = registry.and_then(|registry| registry.leader);
+    let leader = registry(report).and_then(|registry| registry.leader);
     (leader == Some(report.node.id), leader.is_some())
 }
 

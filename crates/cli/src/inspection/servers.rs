@@ -6,7 +6,7 @@ use {
         overview::{NodeState, Problem, Severity},
         roster::{clean_name, short},
     },
-    mosaik::inspect::{Report, problem_kind},
+    mosaik::inspect::{GroupReport, Report, problem_kind},
     std::collections::{BTreeMap, BTreeSet},
 };
 
@@ -14,10 +14,14 @@ const MAX_LISTED: usize = 15;
 /// A client that has just started may still be looking for its servers.
 const SEARCH_GRACE_MS: u64 = 4_000;
 
+pub(super) fn registry(report: &Report) -> Option<&GroupReport> {
+    let mut groups = report.groups.iter();
+    groups.find(|group| group.group.name == "mosaik.keepers")
+}
+
 /// Returns whether `report` is a server's. One server's answer is enough, because it reports on its whole cluster.
 pub(super) fn is_server(report: &Report) -> bool {
-    let mut groups = report.groups.iter();
-    groups.any(|group| group.group.name == "mosaik.keepers")
+    registry(report).is_some()
 }
 
 /// Returns the short ids of the servers that `report` lists, and that may be running without having answered.

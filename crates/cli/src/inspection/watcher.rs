@@ -6,7 +6,8 @@
 use {
     super::{
         Overview,
-        combine::{Combiner, Seen},
+        activity::Latencies,
+        combine::{Seen, combine},
         overview::{NodeState, Silence},
     },
     core::time::Duration,
@@ -69,7 +70,7 @@ impl Watcher {
         let network = network.map(Arc::new);
         let own = network.clone();
         let task = tokio::spawn(async move {
-            let mut combiner = Combiner::default();
+            let mut latencies = Latencies::new();
             let mut ticks = interval(INTERVAL);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
@@ -78,7 +79,8 @@ impl Watcher {
                 let directories = nodes.directories();
                 nodes.round(ROUND_TIMEOUT).await;
                 let own = own.as_deref().map(Network::inspect);
-                sender.send_replace(combiner.combine(&nodes.seen(), own.as_ref(), &directories));
+                let overview = combine(&nodes.seen(), own.as_ref(), &directories, &mut latencies);
+                sender.send_replace(overview);
             }
         });
         Self {
@@ -149,6 +151,11 @@ impl Tracked {
         {
             self.failure = Some((error, Instant::now()));
         }
+    }
+
+    /// Returns how long ago the current failure began.
+    fn failing(&self) -> Option<Duration> {
+        self.failure.as_ref().map(|(_, at)| at.elapsed())
     }
 
     /// Returns how a silent node was noticed, or `None` if a request has failed for another reason.
@@ -272,9 +279,7 @@ impl Nodes {
                 Some(report) if !report.groups.is_empty() => KEEP_MEMBERS,
                 _ => KEEP_DEAD,
             };
-            node.failure
-                .as_ref()
-                .is_some_and(|(_, at)| at.elapsed() < keep)
+            node.failing().is_some_and(|time| time < keep)
         });
         let mut awaited = BTreeSet::new();
         for source in sources {
@@ -349,11 +354,8 @@ impl Nodes {
                 Source::Peer(peer) => (None, peer.fmt_short().to_string()),
             };
             let (state, note) = node.state(source.silence());
-            let has_just_died = node.latest.is_some()
-                && node
-                    .failure
-                    .as_ref()
-                    .is_some_and(|(_, at)| at.elapsed() < KEEP_DEAD);
+            let has_just_died =
+                node.latest.is_some() && node.failing().is_some_and(|time| time < KEEP_DEAD);
             let silence = node
                 .silence(source.silence())
                 .filter(|_| state == NodeState::Silent);
@@ -365,10 +367,7 @@ impl Nodes {
                 note,
                 silence,
                 is_history: state == NodeState::Stopped || is_gone && !has_just_died,
-                failing: node
-                    .failure
-                    .as_ref()
-                    .map_or(Duration::ZERO, |(_, at)| at.elapsed()),
+                failing: node.failing().unwrap_or_default(),
                 latest: node.latest.as_ref(),
                 previous: node.previous.as_ref(),
             })
