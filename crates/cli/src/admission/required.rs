@@ -21,9 +21,7 @@ impl Services {
     pub(crate) fn check(&self, network: &crate::args::NetworkArgs) -> Result<(), Failure> {
         let is_possible =
             self.require_service.is_empty() || network.admission.credentials()?.is_some();
-        is_possible
-            .then_some(())
-            .ok_or_else(|| Failure::usage("--require-service needs --credentials"))
+        is_possible.ok_or_else(|| Failure::usage("--require-service needs --credentials"))
     }
 
     pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
@@ -81,7 +79,7 @@ impl FunctionTickets {
     }
 }
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct CollectionTickets {
     /// Readers and writers need a ticket that meets the rule. Repeatable. All nodes must give the
     /// same rules in the same order, because other rules open another collection. See

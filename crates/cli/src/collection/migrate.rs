@@ -107,11 +107,11 @@ pub(crate) async fn run<C: Remote>(
         secret => secret,
     };
     let old_tickets = change.old_tickets();
-    let tickets = args.tickets.or(&if change.without_tickets {
-        CollectionTickets::new(&[], &[])
+    let tickets = if change.without_tickets {
+        args.tickets.clone()
     } else {
-        change.old_tickets()
-    });
+        args.tickets.or(&old_tickets)
+    };
     let (old_config, new_config) = (
         config(&old_tickets, old_secret.as_deref()),
         config(&tickets, secret.as_deref()),

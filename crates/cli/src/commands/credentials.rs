@@ -177,7 +177,6 @@ fn inspect(path: &Path) -> Result<(), Failure> {
             token.issuer
         )?;
         return (SystemTime::now() < token.expires_at)
-            .then_some(())
             .ok_or_else(|| in_file(path, "the token has expired"));
     }
     if text.contains("root-secret") {
@@ -210,7 +209,6 @@ fn inspect(path: &Path) -> Result<(), Failure> {
         expiry(&file)
     )?;
     (SystemTime::now() < file.expires_at())
-        .then_some(())
         .ok_or_else(|| in_file(path, "the credentials have expired"))
 }
 

@@ -3,7 +3,7 @@
 mod plan;
 
 use {
-    super::group::{NodeArgs, parse_id},
+    super::group::{NodeArgs, abbreviates, names_network, works},
     crate::{
         failure::Failure,
         io::{confirm::confirm, shown::print_json},
@@ -127,10 +127,7 @@ async fn forget(args: &KeeperArgs) -> Result<(), Failure> {
             "a server of this network runs here; stop it first, or free one name with `mosaik drop`",
         ));
     }
-    let selects = |id: Digest| {
-        id == Digest::from(network)
-            || parse_id(network).is_ok_and(|prefix| id.to_string().starts_with(&prefix))
-    };
+    let selects = |id: Digest| names_network(network, id);
     let had_notes = mosaik::groups::forget_notes(&selects)
         .map_err(|why| Failure::new(format!("cannot remove the notes: {why}")))?;
     if had_notes {
@@ -144,25 +141,17 @@ async fn forget(args: &KeeperArgs) -> Result<(), Failure> {
 }
 
 fn is_called(text: &str, name: &str, id: Digest) -> bool {
-    name == text.trim() || parse_id(text).is_ok_and(|prefix| id.to_string().starts_with(&prefix))
+    name == text.trim() || abbreviates(text, id)
 }
 
 const fn state(group: &KeptGroup) -> &'static str {
-    match group {
-        KeptGroup {
-            kind: None,
-            exists: false,
-            ..
-        } => "no role",
-        KeptGroup { kind: None, .. } => "not open",
-        KeptGroup { exists: false, .. } => "not founded",
-        KeptGroup {
-            has_leader: false, ..
-        } => "no leader",
-        KeptGroup {
-            is_settled: false, ..
-        } => "moving",
-        KeptGroup { .. } => "kept",
+    match (&group.kind, group.exists) {
+        (None, false) => "no role",
+        (None, true) => "not open",
+        (Some(_), false) => "not founded",
+        _ if !group.has_leader => "no leader",
+        _ if !group.is_settled => "moving",
+        _ => "kept",
     }
 }
 
@@ -333,10 +322,7 @@ impl Asked {
         // A retirement that was interrupted may have finished since.
         if let (None, Some(text), Err(_)) = (added, old, &retired)
             && let Some(server) = self
-                .registry
-                .plan
-                .iter()
-                .flat_map(|plan| &plan.servers)
+                .planned_servers()
                 .find(|server| server.is_retired && is_called(text, &server.name, server.id))
         {
             return self.await_relief(server.id).await;
@@ -404,7 +390,7 @@ impl Asked {
             }
             pending.retain(|id| now.is_kept(*id) && now.node.groups.iter().any(|it| it.id == *id));
             for group in now.node.groups.iter().filter(|it| it.joined) {
-                if group.leader.is_some() && group.stall.is_none() {
+                if works(group) {
                     pending.retain(|id| *id != group.id);
                 } else if pending.contains(&group.id)
                     && group.lineage.is_some()
@@ -433,8 +419,8 @@ impl Asked {
     }
 
     fn is_retired(&self, id: Digest) -> bool {
-        let mut servers = self.registry.plan.iter().flat_map(|plan| &plan.servers);
-        servers.any(|server| server.id == id && server.is_retired)
+        self.planned_servers()
+            .any(|server| server.id == id && server.is_retired)
     }
 
     fn is_kept(&self, id: Digest) -> bool {
@@ -467,7 +453,7 @@ impl Asked {
             .groups
             .iter()
             .filter(|it| it.joined && self.is_kept(it.id));
-        let stalled = groups.filter(|it| it.leader.is_none() || it.stall.is_some());
+        let stalled = groups.filter(|group| !works(group));
         let (mut stalled, blank): (Vec<_>, Vec<_>) = stalled.partition(|it| it.lineage.is_some());
         // The registry begins the new epoch, of which clients must learn before any recovered group serves them.
         stalled.sort_by_key(|it| Some(it.id) != self.registry.registry);

@@ -314,10 +314,7 @@ struct Sent {
 
 impl Display for Sent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let items = match self.items.get() {
-            1 => "1 item".to_owned(),
-            items => format!("{} items", units::count(items)),
-        };
+        let items = units::counted(self.items.get() as usize, "item");
         write!(f, "{items}, {}", units::bytes(self.bytes.get() as f64))
     }
 }

@@ -120,22 +120,17 @@ impl ListingArgs {
     }
 }
 
-fn described(
-    Unfinished {
-        place,
-        key,
-        progress,
-    }: &Unfinished,
-) -> serde_json::Value {
+fn described(job: &Unfinished) -> serde_json::Value {
+    let progress = &job.progress;
     let mut object = json!({
-        "key": key,
+        "key": job.key,
         "state": sections::job_state(progress.state),
         "attempts": progress.attempts,
         "worker": progress.worker,
         "error": progress.error,
         "next_try": progress.next_try.map(timestamp),
     });
-    if let Some((group, offset)) = place {
+    if let Some((group, offset)) = &job.place {
         (object["group"], object["offset"]) = (json!(group), json!(offset));
     }
     object

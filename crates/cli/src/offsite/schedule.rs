@@ -278,7 +278,6 @@ impl Schedule<'_> {
     async fn confirm(&self, own: Membership) -> Result<(), Failure> {
         let is_confirmed = is_same(Membership::confirmed(self.network).await, Some(own));
         is_confirmed
-            .then_some(())
             .ok_or_else(|| Failure::new("the server has lost the registry's lead during a backup"))
     }
 

@@ -46,17 +46,21 @@ pub(crate) fn detach(command: &mut Command) {
     system::detach(command);
 }
 
-/// Returns the standard input for a command that will be [fed](Job::feed) `input`. A short input is
-/// in the pipe from the start, so that the command cannot find it empty if this process dies.
-pub(crate) fn stdin(input: &[u8]) -> io::Result<Stdio> {
+/// Returns a worker's [detached](detach) command, which will be [fed](Job::feed) `input`. A short input
+/// is in the pipe from the start, so that the command cannot find it empty if this process dies.
+pub(crate) fn worker_command(line: &[OsString], input: &[u8]) -> io::Result<Command> {
     /// Every system's pipes hold this much.
     const PIPE_BYTES: usize = 4_096;
+    let mut command = command(line);
+    detach(&mut command);
     if input.len() > PIPE_BYTES {
-        return Ok(Stdio::piped());
+        command.stdin(Stdio::piped());
+    } else {
+        let (reader, mut writer) = io::pipe()?;
+        io::Write::write_all(&mut writer, input)?;
+        command.stdin(reader);
     }
-    let (reader, mut writer) = io::pipe()?;
-    io::Write::write_all(&mut writer, input)?;
-    Ok(reader.into())
+    Ok(command)
 }
 
 /// Returns how long a command gets to exit when its lease is lost. The holder of a lease learns of

@@ -155,6 +155,10 @@ impl Facts {
         matches!(self.preset, Preset::Lan | Preset::Internet)
     }
 
+    fn has_outside_address(&self) -> bool {
+        self.own.ip_addrs().any(|at| !at.ip().is_loopback())
+    }
+
     /// Looks for a network on this machine whose name differs only in case or separators.
     fn similar_name(&self) -> Option<String> {
         let usual = self.name.split_whitespace().collect::<Vec<_>>().join(" ");
@@ -276,8 +280,7 @@ fn look_at_name(facts: &Facts) -> Step {
 fn look_at_own_addresses(facts: &Facts) -> Step {
     let name = "own addresses";
     let listed = some_of(facts.own.ip_addrs());
-    let is_outside = facts.own.ip_addrs().any(|at| !at.ip().is_loopback());
-    match (is_outside, facts.leaves_the_machine()) {
+    match (facts.has_outside_address(), facts.leaves_the_machine()) {
         (true, _) => step(name, State::Works, listed),
         (false, true) => step(
             name,
@@ -546,9 +549,7 @@ fn conclude(facts: &Facts) -> String {
             counted(reached)
         );
     }
-    let is_offline =
-        facts.leaves_the_machine() && !facts.own.ip_addrs().any(|at| !at.ip().is_loopback());
-    if is_offline {
+    if facts.leaves_the_machine() && !facts.has_outside_address() {
         return "this machine has no network connection".to_owned();
     }
     if facts.dht.problem.is_some() && facts.connected_relay.is_some() {

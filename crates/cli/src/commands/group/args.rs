@@ -3,6 +3,7 @@
 use {
     crate::names,
     clap::{Args, Subcommand, ValueHint},
+    mosaik::Digest,
     std::path::PathBuf,
 };
 
@@ -181,4 +182,14 @@ pub(crate) fn parse_id(text: &str) -> Result<String, &'static str> {
         return Err("expected 4 to 64 hex digits of an id");
     }
     Ok(text)
+}
+
+/// Returns whether `text` is the first digits of `id`.
+pub(crate) fn abbreviates(text: &str, id: Digest) -> bool {
+    parse_id(text).is_ok_and(|prefix| id.to_string().starts_with(&prefix))
+}
+
+/// Returns whether `text` is the name of the network `id`, or the first digits of that id.
+pub(crate) fn names_network(text: &str, id: Digest) -> bool {
+    id == Digest::from(text) || abbreviates(text, id)
 }

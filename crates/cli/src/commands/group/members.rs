@@ -1,7 +1,7 @@
 //! Finds the nodes and the group that a `mosaik group` command is meant for.
 
 use {
-    super::args::{NodeArgs, parse_id},
+    super::args::{NodeArgs, abbreviates, names_network, parse_id},
     crate::{failure::Failure, session::say},
     mosaik::{
         Digest,
@@ -55,13 +55,10 @@ impl NodeArgs {
     /// Returns whether `node` matches the filters. A stopped node's ids may be unknown, in which
     /// case they count as a match.
     fn selects(&self, node: &NodeOverview) -> bool {
-        let begins = |id: Digest, text: &str| {
-            parse_id(text).is_ok_and(|prefix| id.to_string().starts_with(&prefix))
-        };
         let network = node.network.zip(self.network.as_deref());
         let node = node.node.zip(self.node.as_deref());
-        node.is_none_or(|(id, text)| begins(id, text))
-            && network.is_none_or(|(id, text)| id == Digest::from(text) || begins(id, text))
+        node.is_none_or(|(id, text)| abbreviates(text, id))
+            && network.is_none_or(|(id, text)| names_network(text, id))
     }
 
     /// Returns the node that uses `directory`, or else the matching running nodes. Fails if none.

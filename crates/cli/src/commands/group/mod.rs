@@ -4,7 +4,7 @@ mod args;
 mod backups;
 mod members;
 
-pub(crate) use args::{GroupCommand, HELP, NodeArgs, parse_id};
+pub(crate) use args::{GroupCommand, HELP, NodeArgs, abbreviates, names_network, parse_id};
 
 use {
     crate::{
@@ -78,7 +78,7 @@ async fn status(args: &StatusArgs) -> Result<(), Failure> {
     Ok(out.flush()?)
 }
 
-const fn works(group: &GroupOverview) -> bool {
+pub(super) const fn works(group: &GroupOverview) -> bool {
     group.leader.is_some() && group.stall.is_none()
 }
 
@@ -121,14 +121,12 @@ async fn recover(args: &RecoverArgs) -> Result<(), Failure> {
         group,
     } = &meanwhile(survivor(args), waiting).await?;
     let id = group.id.short();
-    if node.running
-        && let Some(why) = &group.not_alone
-    {
-        return Err(Failure::new(format!(
-            "group {id}: {why}. Nothing was changed"
-        )));
-    }
     if node.running {
+        if let Some(why) = &group.not_alone {
+            return Err(Failure::new(format!(
+                "group {id}: {why}. Nothing was changed"
+            )));
+        }
         say!("this node: {}", node_text(node));
         say!("group {id} cannot reach a majority of its voters");
         for voter in group.voters() {

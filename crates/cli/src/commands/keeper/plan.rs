@@ -10,7 +10,11 @@ use {
         terminal::text::safe,
     },
     core::time::Duration,
-    mosaik::{Digest, keepers::PlanState, primitives::ShortFmtExt},
+    mosaik::{
+        Digest,
+        keepers::{PlanState, PlannedServer},
+        primitives::ShortFmtExt,
+    },
     std::{
         io::{self, Write},
         time::{Instant, SystemTime},
@@ -71,6 +75,10 @@ pub(super) fn print(plan: &Plan, out: &mut impl Write) -> io::Result<()> {
 }
 
 impl Asked {
+    pub(super) fn planned_servers(&self) -> impl Iterator<Item = &PlannedServer> {
+        self.registry.plan.iter().flat_map(|plan| &plan.servers)
+    }
+
     pub(super) fn plan(&self) -> Option<Plan> {
         let network = self.node.network.map(|id| id.short().to_string());
         Some(plans::describe(
@@ -81,8 +89,8 @@ impl Asked {
 
     /// Returns whether objects are spread over this server, among others.
     pub(super) fn is_holder(&self, id: Digest) -> bool {
-        let mut servers = self.registry.plan.iter().flat_map(|plan| &plan.servers);
-        servers.any(|server| server.id == id && server.is_holder)
+        self.planned_servers()
+            .any(|server| server.id == id && server.is_holder)
     }
 
     pub(super) fn is_automatic(&self) -> bool {

@@ -152,7 +152,7 @@ pub(super) async fn run(args: &ReadArgs) -> Result<(), Failure> {
             outcome = args.copy(&topic, &output, &skipped) => outcome,
             () = output::reader_left() => Ok(()),
             () = output.failed() => Ok(()),
-            () = interrupted() => is_endless.then_some(()).ok_or_else(Failure::interrupted),
+            () = interrupted() => is_endless.ok_or_else(Failure::interrupted),
         }
     });
     let outcome = outcome.await;

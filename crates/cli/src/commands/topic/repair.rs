@@ -157,17 +157,12 @@ pub(super) async fn discard(args: &LettersArgs) -> Result<(), Failure> {
 }
 
 pub(super) async fn skip(args: &SkipArgs) -> Result<(), Failure> {
-    let SkipArgs {
-        target,
-        group,
-        offsets,
-    } = args;
     let words = [
         "skipped",
         "item that is due, unfinished and not a dead letter",
     ];
-    each(target, offsets, words, async |it, at| {
-        it.skip(group, at).await
+    each(&args.target, &args.offsets, words, async |topic, at| {
+        topic.skip(&args.group, at).await
     })
     .await
 }

@@ -137,10 +137,8 @@ async fn attempt(item: Job<Value>, args: &WorkArgs) -> Result<(), Failure> {
     let number = item.attempt();
     let max = args.max_attempts;
     let input = plain(item.value()) + "\n";
-    let mut command = job::command(&args.command);
-    job::detach(&mut command);
+    let mut command = job::worker_command(&args.command, input.as_bytes())?;
     command
-        .stdin(job::stdin(input.as_bytes())?)
         .env("MOSAIK_JOB_OFFSET", offset.to_string())
         // The environment cannot hold a zero byte.
         .env(

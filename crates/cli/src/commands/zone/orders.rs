@@ -28,21 +28,15 @@ pub(super) async fn run(
     force: bool,
 ) -> Result<(), Failure> {
     let directory = &args.directory.directory;
-    let (
-        Owned {
-            zone,
-            secret,
-            rules,
-        },
-        manifest,
-    ) = (Owned::read(directory)?, read_manifest(directory)?);
-    if rules != *manifest.rules() {
+    let owned = Owned::read(directory)?;
+    let manifest = read_manifest(directory)?;
+    if owned.rules != *manifest.rules() {
         say!("zone.json has changes that are not in the manifest; run `mosaik zone sign`");
     }
     let version = manifest.version();
     let network = args.network.join().await?;
     let work = async {
-        let owner = Owner::new(&network, &zone, secret, manifest)?;
+        let owner = Owner::new(&network, &owned.zone, owned.secret, manifest)?;
         let owner = owner
             .with_guests(guests)
             .force(force)
