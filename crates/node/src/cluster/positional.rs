@@ -11,8 +11,8 @@ use {
     bytes::{Bytes, BytesMut},
     core::{convert::Infallible, fmt::Debug},
     futures::FutureExt,
-    mosaik_messaging::functions::{self, CallError},
-    mosaik_peers::util::{PeerId, level::newest},
+    mosaik_messaging::functions::{self, CallError, Functions, caller::Builder},
+    mosaik_peers::util::{FunctionId, PeerId, level::newest},
     mosaik_primitives::{
         Datum,
         codec::{self, BoundedDecodeError, DecodeError, EncodeError},
@@ -29,6 +29,15 @@ pub type Caller<Q, A, E = NoObject> = functions::Caller<Message<Q>, Message<A>, 
 pub type Handler<Q, A, E = NoObject, const MAX_BYTES: usize = { usize::MAX }> =
     functions::Handler<Received<Q, MAX_BYTES>, Message<A>, Refused<E>>;
 pub type Refused<E = NoObject> = Message<Refusal<E>>;
+
+/// Begins a caller that counts as online while no server offers the function.
+pub(super) fn caller<Q: Body, A: Body>(
+    functions: &Functions,
+    function: impl Into<FunctionId>,
+) -> Builder<'_, Message<Q>, Message<A>, Refused> {
+    let caller = functions.caller().with_function_id(function);
+    caller.online_when(|when| when.minimum_of(0))
+}
 
 pub trait Body: Serialize + DeserializeOwned + Send + 'static {}
 

@@ -67,6 +67,10 @@ pub fn stopping() -> Refusal {
     Refusal::offline("the server is stopping")
 }
 
+pub(super) fn starting() -> Refusal {
+    Refusal::temporary("the keepers' registry is starting")
+}
+
 /// Refuses a question that only the cluster's servers may ask.
 pub(super) fn not_a_server() -> Refusal {
     Refusal::offline("the caller is not connected as a server of this cluster")

@@ -4,7 +4,7 @@
 use {
     super::{
         ClusterId, Named, Refusal, Role, Settings, advertised_by,
-        positional::{Caller, Message},
+        positional::{self, Caller, Message},
         refusals,
         wire::{Reply, Request, function},
     },
@@ -115,13 +115,10 @@ impl Locator {
 
     pub(super) fn caller(&self) -> &Caller<Request, Reply> {
         self.caller.get_or_init(|| {
-            let caller = self
-                .functions
-                .caller()
-                .with_function_id(function())
+            positional::caller(&self.functions, function())
                 .include_local(self.functions.guest().is_some())
-                .with_call_timeout(TIMEOUT);
-            caller.online_when(|when| when.minimum_of(0)).build()
+                .with_call_timeout(TIMEOUT)
+                .build()
         })
     }
 

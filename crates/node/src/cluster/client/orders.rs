@@ -3,7 +3,7 @@
 use {
     super::{
         Located, Locator, Route,
-        positional::{Caller, Message},
+        positional::{self, Caller, Message},
         refusals, request,
         wire::{Order, Outcome, Reply, Request, function},
     },
@@ -46,15 +46,9 @@ pub async fn send_order<E: ObjectError + Send + Sync>(
     order: Order,
     timeout: Duration,
 ) -> Result<Outcome, Refusal<E>> {
-    let caller = functions
-        .caller()
-        .with_function_id(function())
-        .include_local(true);
+    let caller = positional::caller(functions, function()).include_local(true);
     let mut route = OrderRoute {
-        caller: caller
-            .with_call_timeout(CALL_TIMEOUT)
-            .online_when(|when| when.minimum_of(0))
-            .build(),
+        caller: caller.with_call_timeout(CALL_TIMEOUT).build(),
         locator,
         order,
         shown: None,

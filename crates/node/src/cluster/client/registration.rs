@@ -50,22 +50,20 @@ pub(in crate::cluster) fn start(
     locator: &Arc<Locator>,
     copies: Copies,
 ) -> Arc<Registrar> {
-    node.groups
-        .take_role(true, node.discovery.access().cloned());
+    let (access, tasks) = (node.discovery.access().cloned(), node.discovery.tasks());
+    node.groups.take_role(true, access.clone());
     let client = Arc::new(Registrar {
         locator: Arc::clone(locator),
         groups: node.groups.clone(),
-        access: node.discovery.access().cloned(),
+        access,
         copies,
         invited: Mutex::default(),
     });
     let this = Arc::clone(&client);
-    node.discovery.tasks().spawn(async move {
+    tasks.spawn(async move {
         tokio::join!(this.set_first_policies(), this.run());
     });
-    node.discovery
-        .tasks()
-        .spawn(redialing::run(node.discovery.clone()));
+    tasks.spawn(redialing::run(node.discovery.clone()));
     client
 }
 

@@ -1,7 +1,7 @@
 //! A keeper's cluster and epoch, and whether it may serve in them.
 
 use {
-    super::{Keeper, Refusal, RoleError, registry::Command},
+    super::{Keeper, Refusal, RoleError, refusals::starting, registry::Command},
     core::{fmt, str::FromStr, sync::atomic::Ordering},
     mosaik_peers::util::{GroupId, prefix},
     mosaik_primitives::Digest,
@@ -83,7 +83,6 @@ impl Keeper {
     /// if this release cannot serve at it. Each step can be repeated, so any server continues after
     /// a crash.
     pub(super) async fn confirm(&self) -> Result<(), Refusal> {
-        let starting = || Refusal::temporary("the keepers' registry is starting");
         let before = self.identity().ok_or_else(starting)?;
         self.check_pin().map_err(Refusal::temporary)?;
         if !self.is_confirmed(&before) {
@@ -139,9 +138,7 @@ impl Keeper {
             {
                 Ok(Some(identity))
             }
-            _ => self
-                .check_registry()
-                .and(Err(Refusal::temporary("the keepers' registry is starting"))),
+            _ => self.check_registry().and(Err(starting())),
         }
     }
 

@@ -3,7 +3,7 @@
 
 use {
     super::{ClusterId, INTERVAL, Keeper, Refusal, registry::Command},
-    crate::cluster::positional::{Caller, Received, ask, pack},
+    crate::cluster::positional::{self, Caller, Received, ask, pack},
     core::time::Duration,
     futures::future::join_all,
     mosaik_groups::naming::CLUSTER,
@@ -68,11 +68,8 @@ impl Keeper {
                         identity.ok_or_else(|| Refusal::offline("the server has no majority"));
                     core::future::ready(pack(request.known().and(identity)))
                 });
-        let caller = functions
-            .caller()
-            .with_function_id(CLUSTER)
-            .with_call_timeout(TIMEOUT);
-        let caller: Caller<(), Identity> = caller.online_when(|when| when.minimum_of(0)).build();
+        let caller = positional::caller(functions, CLUSTER).with_call_timeout(TIMEOUT);
+        let caller: Caller<(), Identity> = caller.build();
         let mut changed = self.changed.subscribe();
         // A timeout is harmless, because later rounds find the remaining servers.
         let _ = timeout(FIRST_SEARCH_TIMEOUT, self.node.discovery.settled()).await;

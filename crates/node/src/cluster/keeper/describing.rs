@@ -133,7 +133,7 @@ impl Keeper {
     /// Returns whether to hide a collection from `peer`. A client that could write must not adopt
     /// the types of a collection that only readers have opened.
     pub fn hides(&self, group: &GroupId, peer: &PeerEntry) -> bool {
-        let object = self.state.borrow().directory.objects.get(group).copied();
+        let object = self.object(group);
         object.is_some_and(|object| object.standing == Standing::Unwritten)
             && self.is_tentative(group)
             && self.allows(peer, Need::Prepare, group)

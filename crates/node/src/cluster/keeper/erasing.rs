@@ -160,8 +160,7 @@ impl Keeper {
             let is_shared = state.group_of(id) != *id;
             match self.copies.note(id) {
                 None if is_shared && !has_copy && wanted.is_none() => {}
-                _ if state.fate(id, self.copies.generation(id)) == Fate::Dropped
-                    && (has_copy || !is_shared)
+                _ if self.fate(&state, id) == Fate::Dropped && (has_copy || !is_shared)
                     || state.logs.is_moved(id) && has_copy =>
                 {
                     return Ok(false);
@@ -196,7 +195,7 @@ impl Keeper {
         let mut held = self.copies.stored.lock().clone();
         held.extend(self.copies.notes.lock().groups.keys());
         held.extend(joined.iter().filter(is_copy).map(Overview::id));
-        held.retain(|id| state.fate(id, self.copies.generation(id)) == Fate::Dropped);
+        held.retain(|id| self.fate(state, id) == Fate::Dropped);
         held
     }
 

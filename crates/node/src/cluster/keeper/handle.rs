@@ -7,6 +7,7 @@ use {
         holding::Holdings,
         kept_of,
         planning::Planning,
+        refusals::starting,
         registry::{Command, Registry, State},
         wire::MAX_BATCH,
     },
@@ -208,6 +209,12 @@ impl Keeper {
         self.state.borrow().exists(group)
     }
 
+    /// Returns this node's member of a group, unless the member is dormant.
+    pub(super) fn open_group(&self, id: &GroupId) -> Option<Overview> {
+        let scope = Scope::Only([*id].into());
+        self.node.groups.overview_of(&scope).pop()
+    }
+
     /// Returns this node's member of a group whose votes belong to keepers, if the member is running.
     pub(super) fn kept_group(&self, id: &GroupId) -> Option<Overview> {
         kept_of(&self.node.groups, &Scope::Only([*id].into())).pop()
@@ -246,9 +253,15 @@ impl Keeper {
     pub async fn execute(&self, command: Command) -> Result<(), Refusal> {
         if self.level() < Level::OLDEST {
             self.check_registry()?;
-            return Err(Refusal::temporary("the keepers' registry is starting"));
+            return Err(starting());
         }
         self.commit(command).await
+    }
+
+    /// Executes the commands concurrently, and stops at the first failure.
+    pub(super) async fn execute_all(&self, commands: Vec<Command>) -> Result<(), Refusal> {
+        let executions = commands.into_iter().map(|command| self.execute(command));
+        futures::future::try_join_all(executions).await.map(drop)
     }
 
     /// Like [`Self::execute`], at any level.
@@ -278,15 +291,13 @@ impl Keeper {
         let claims = kept_of(&self.node.groups, scope)
             .into_iter()
             .filter_map(|group| {
-                Some(self.execute(Command::Claim {
+                Some(Command::Claim {
                     group: *group.id(),
                     keeper: self.id,
                     incarnation: group.shared.kept.as_ref()?.claim.lock().take()?,
-                }))
+                })
             });
-        futures::future::try_join_all(Vec::from_iter(claims))
-            .await
-            .map(drop)
+        self.execute_all(claims.collect()).await
     }
 
     /// Records that `groups` exist.
@@ -424,17 +435,11 @@ impl Keeper {
             return;
         }
         let is_stranded = |id: &GroupId| {
-            let standing = self
-                .state
-                .borrow()
-                .directory
-                .objects
-                .get(id)
-                .map(|object| object.standing);
-            let open = self.node.groups.overview_of(&Scope::Only([*id].into()));
+            let standing = self.object(id).map(|object| object.standing);
+            let open = self.open_group(id);
             self.exists(id)
                 && standing != Some(Standing::Unwritten)
-                && open.iter().all(|other| other.config.naming.is_internal)
+                && open.is_none_or(|other| other.config.naming.is_internal)
         };
         let mut found = if self.exists(config.group_id()) {
             Vec::new()
@@ -545,10 +550,7 @@ impl Keeper {
         let (existing, commands) = self.unrecorded(&scope).await;
         if self.check_group_limit().is_ok() {
             self.adopt(&existing).await?;
-            futures::future::try_join_all(
-                commands.into_iter().map(|command| self.execute(command)),
-            )
-            .await?;
+            self.execute_all(commands).await?;
         }
         // Declare the role before enrolling. A first server that enrolled without it and then died
         // would never be replaced.

@@ -5,12 +5,13 @@ use {
     super::{Keeper, Refusal, registry::State, releasing::Releases},
     crate::cluster::{
         StalledObject,
-        positional::{Caller, Received, ask, pack},
+        positional::{self, Body, Caller, Handler, Received, ask, pack},
         refusals::not_a_server,
     },
     core::time::Duration,
     futures::future::join_all,
     mosaik_groups::{naming::HOLDINGS, sweep::Scope},
+    mosaik_messaging::functions::handler::BuilderError,
     mosaik_peers::util::{
         GroupId, PeerId,
         inspection::{node, report::Subject},
@@ -136,8 +137,8 @@ impl Keeper {
     pub(super) fn servers_of(&self, group: &GroupId) -> Vec<Digest> {
         let holders = self.holders(group);
         let leads = || {
-            let open = self.node.groups.overview_of(&Scope::Only([*group].into()));
-            open.iter().any(|member| member.led_term().is_some())
+            self.open_group(group)
+                .is_some_and(|member| member.led_term().is_some())
         };
         let is_foreign = !holders.is_empty() && !holders.contains(&self.id);
         if is_foreign && self.connected_holders(group).is_empty() && leads() {
@@ -182,8 +183,7 @@ impl Keeper {
         }
         // Every server's program opens a machine, so only a member that has been steered counts.
         let has_member = || {
-            let open = self.node.groups.overview_of(&Scope::Only([group].into()));
-            open.first().is_some_and(|member| {
+            self.open_group(&group).is_some_and(|member| {
                 member.shared.peer_policy().is_some() || !state.is_machine(&group)
             })
         };
@@ -292,10 +292,8 @@ impl Keeper {
         &self,
         question: impl Fn(&Digest) -> Option<Question>,
     ) -> Inventory {
-        let caller = self.holdings.caller.get_or_init(|| {
-            let caller = self.node.functions.caller().with_function_id(HOLDINGS);
-            caller.online_when(|when| when.minimum_of(0)).build()
-        });
+        let build = || positional::caller(&self.node.functions, HOLDINGS).build();
+        let caller = self.holdings.caller.get_or_init(build);
         let questions = self.connected().into_iter();
         let questions = questions.filter_map(|peer| Some((peer, question(&node(&peer))?)));
         let answers = questions.map(|(peer, question)| async move {
@@ -377,17 +375,26 @@ impl Keeper {
         }
     }
 
-    pub(super) async fn follow_placement(self: &Arc<Self>) {
+    /// Answers the calls of `function` from this cluster's servers, and refuses all others.
+    pub(super) fn answer_servers<Q: Body, A: Body>(
+        self: &Arc<Self>,
+        function: &'static str,
+        answer: fn(&Self, Q, &PeerId) -> A,
+    ) -> Result<Handler<Q, A>, BuilderError> {
         let weak = Arc::downgrade(self);
-        let handler = self.node.functions.handler().with_function_id(HOLDINGS);
-        let _handler = handler.serve(move |question: Received<Question>, context| {
+        let handler = self.node.functions.handler().with_function_id(function);
+        handler.serve(move |question: Received<Q>, context| {
             let keeper = weak.upgrade();
             let keeper = keeper.filter(|keeper| keeper.is_server(context.caller_info()));
             core::future::ready(pack(question.known().and_then(|question| {
                 let keeper = keeper.ok_or_else(not_a_server)?;
-                Ok(keeper.answer_holdings(question, context.caller().id()))
+                Ok(answer(&keeper, question, context.caller().id()))
             })))
-        });
+        })
+    }
+
+    pub(super) async fn follow_placement(self: &Arc<Self>) {
+        let _handler = self.answer_servers(HOLDINGS, Self::answer_holdings);
         tokio::join!(self.release_copies(), self.follow_usage());
     }
 }

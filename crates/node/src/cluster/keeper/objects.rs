@@ -1,7 +1,10 @@
 //! Applies the registry's list of objects to a keeper's groups and requests.
 
 use {
-    super::{CollectionHost, Keeper, Refusal, Role, registry::Command},
+    super::{
+        CollectionHost, Keeper, Refusal, Role,
+        registry::{Command, State},
+    },
     core::time::Duration,
     mosaik_groups::{
         NoOp, Overview,
@@ -12,7 +15,10 @@ use {
         peer::PeerInfo,
         util::{GroupId, inspection::unix_millis},
     },
-    mosaik_state::cluster::{Fate, Generation, registry::Standing},
+    mosaik_state::cluster::{
+        Fate, Generation,
+        registry::{Object, Standing},
+    },
     std::sync::Arc,
     tokio::time::{Instant, sleep},
 };
@@ -110,8 +116,7 @@ impl Keeper {
     /// Notes that an object is in use. An idle handle counts only for an unwritten object, to keep
     /// it from being evicted.
     pub fn touch(&self, group: &GroupId, is_idle: bool) {
-        let object = self.state.borrow().directory.objects.get(group).copied();
-        if object.is_some_and(|object| {
+        if self.object(group).is_some_and(|object| {
             (!is_idle || object.standing == Standing::Unwritten)
                 && object.used_at + LAST_USE_PRECISION_MS < unix_millis()
         }) {
@@ -161,7 +166,7 @@ impl Keeper {
             has_group
                 && !is_open(id, bytes)
                 && self.keeps_by(&state, id)
-                && state.fate(id, self.copies.generation(id)) == Fate::Listed
+                && self.fate(&state, id) == Fate::Listed
         });
         closed.map(|(id, bytes)| (*id, bytes.clone())).collect()
     }
@@ -202,20 +207,25 @@ impl Keeper {
         self.copies.generation(group)
     }
 
+    pub(super) fn object(&self, id: &GroupId) -> Option<Object> {
+        self.state.borrow().directory.objects.get(id).copied()
+    }
+
+    /// Returns what the registry says about this server's copy of an object.
+    pub(super) fn fate(&self, state: &State, id: &GroupId) -> Fate {
+        state.fate(id, self.copies.generation(id))
+    }
+
     /// Returns whether this node's copy of `group` is about to be erased, because its object has
     /// been dropped or has moved to a shared log.
     pub(super) fn is_obsolete(&self, group: &GroupId) -> bool {
         let state = self.state.borrow();
-        state.fate(group, self.copies.generation(group)) == Fate::Dropped
-            || state.logs.is_moved(group)
+        self.fate(&state, group) == Fate::Dropped || state.logs.is_moved(group)
     }
 
     /// Returns whether this node's copy of `group` is of the generation that the registry lists.
     pub fn is_listed(&self, group: &GroupId) -> bool {
-        self.state
-            .borrow()
-            .fate(group, self.copies.generation(group))
-            == Fate::Listed
+        self.fate(&self.state.borrow(), group) == Fate::Listed
     }
 
     /// Returns whether content that conflicts with a name's is kept as a split name.

@@ -51,10 +51,7 @@ impl Keeper {
             (
                 id,
                 KeptGroup {
-                    group: report!(Subject {
-                        id,
-                        name: String::new(),
-                    }),
+                    group: report!(Subject { id }),
                     exists,
                     ..KeptGroup::default()
                 },

@@ -3,16 +3,10 @@
 
 use {
     super::{
-        Keeper, Refusal, Role, Settings,
-        holding::Question,
-        plan::Outlook,
-        registry::{Command, State},
+        Keeper, Refusal, Role, Settings, holding::Question, plan::Outlook, registry::Command,
         survey::Survey,
     },
-    crate::cluster::{
-        positional::{Caller, Received, ask, pack},
-        refusals::not_a_server,
-    },
+    crate::cluster::positional::{self, Caller, ask},
     core::time::Duration,
     futures::future::join_all,
     mosaik_groups::naming::SURVEY,
@@ -169,19 +163,8 @@ impl Keeper {
         if !self.has_planner() {
             return;
         }
-        let weak = Arc::downgrade(self);
-        let handler = self.node.functions.handler().with_function_id(SURVEY);
-        let _handler = handler.serve(move |request: Received<()>, context| {
-            let keeper = weak
-                .upgrade()
-                .filter(|keeper| keeper.is_server(context.caller_info()));
-            let report = || {
-                keeper
-                    .map(|keeper| keeper.own_report())
-                    .ok_or_else(not_a_server)
-            };
-            core::future::ready(pack(request.known().and_then(|()| report())))
-        });
+        let _handler =
+            self.answer_servers::<(), Report>(SURVEY, |keeper, (), _| keeper.own_report());
         tokio::join!(self.measure_disk(), self.follow_plan());
     }
 
@@ -240,8 +223,7 @@ impl Keeper {
     }
 
     async fn follow_plan(&self) {
-        let caller = self.node.functions.caller().with_function_id(SURVEY);
-        let caller = caller.online_when(|when| when.minimum_of(0)).build();
+        let caller = positional::caller(&self.node.functions, SURVEY).build();
         let (mut timers, mut observed_at, mut logged) =
             (Timers::default(), Instant::now(), self.started_at);
         let mut place_at = Instant::now();
@@ -295,7 +277,7 @@ impl Keeper {
     fn with_view<T>(
         &self,
         reports: &BTreeMap<Digest, Report>,
-        look: impl FnOnce(&View<'_>, &State) -> T,
+        look: impl FnOnce(&View<'_>) -> T,
     ) -> T {
         let status = self.registry.status();
         let voters: Vec<_> = status.voters().map(|voter| node(&voter.peer)).collect();
@@ -309,7 +291,7 @@ impl Keeper {
             now: unix_millis(),
             replace_after: self.planning.replace_after,
         };
-        look(&view, &state)
+        look(&view)
     }
 
     /// Returns the holders for a new collection or shard, if the cluster is spread.
@@ -324,7 +306,7 @@ impl Keeper {
         let reports = Arc::clone(&self.planning.reports.lock());
         let target = Target::described(group, description);
         let is_machine = MachineDescription::decode(description).is_some();
-        Some(self.with_view(&reports, |view, _| view.choose_holders(&target, is_machine)))
+        Some(self.with_view(&reports, |view| view.choose_holders(&target, is_machine)))
     }
 
     /// Returns the next step of placement.
@@ -340,8 +322,8 @@ impl Keeper {
         } else {
             (Inventory::new(), None)
         };
-        let (placing, basis) = self.with_view(reports, |view, state| {
-            (view.place(timers, &inventory, free_log), state.basis())
+        let (placing, basis) = self.with_view(reports, |view| {
+            (view.place(timers, &inventory, free_log), view.state.basis())
         });
         *self.planning.placing.lock() = Some(placing.clone());
         planned(placing.decision, basis)
@@ -355,12 +337,12 @@ impl Keeper {
         elapsed: Duration,
     ) -> Option<Amendment> {
         let leads = self.leads_plan();
-        self.with_view(reports, |view, state| {
+        self.with_view(reports, |view| {
             timers.observe(view, millis(elapsed));
             let decision = view.decide(timers);
             let outlook = Outlook::new(view, decision.clone(), &self.id);
             self.planning.outlook.send_replace(outlook);
-            planned(decision, state.basis()).filter(|_| leads)
+            planned(decision, view.state.basis()).filter(|_| leads)
         })
     }
 }

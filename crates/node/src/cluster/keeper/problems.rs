@@ -1,7 +1,10 @@
 //! Finds and describes the problems of nodes that have a role.
 
 use {
-    super::{Keeper, Refusal, Role, refusals::show},
+    super::{
+        Keeper, Refusal, Role,
+        refusals::{show, starting},
+    },
     mosaik_groups::{GroupStatus, Overview, Shared, Standing},
     mosaik_peers::{
         credentials::Refused,
@@ -236,7 +239,7 @@ impl Keeper {
         // then does not mean that the server is blank.
         if status.incarnation == 0 && !self.started_blank {
             return Err(match &status.halted {
-                None => Refusal::temporary("the keepers' registry is starting"),
+                None => starting(),
                 Some(halted) => Refusal::unavailable(
                     format!("the keepers' registry did not start on this node: {halted}"),
                     "Check this node's data directory and disk.",
@@ -278,7 +281,7 @@ impl Keeper {
         Err(self.wrong_keeper_count().unwrap_or_else(|| match status.lineage {
             Some(_) if status.leader.is_none() && self.are_all_connected(&status) => Refusal::unavailable("the keepers' registry has no leader", "All keepers are connected, and may only be busy. Check their load and disks."),
             Some(_) if status.leader.is_none() => Refusal::unavailable("the keepers' registry has no leader", "Start or reconnect a majority of the keepers. If a majority has lost its data, see `mosaik keeper recover`."),
-            lineage if lineage.is_some() || running >= of as usize => Refusal::temporary("the keepers' registry is starting"),
+            lineage if lineage.is_some() || running >= of as usize => starting(),
             _ => Refusal::unavailable(
                 format!("the keepers' registry has not formed: {running} of {of} keepers are present"),
                 "Start or reconnect the others, and check their network keys, tickets and ids. The first start needs all keepers.",

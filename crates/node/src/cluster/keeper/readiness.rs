@@ -6,10 +6,7 @@ mod tests;
 use {
     super::Keeper,
     core::{convert::Infallible, sync::atomic::Ordering::Relaxed, time::Duration},
-    mosaik_groups::{
-        Overview,
-        sweep::{Scope, Sweep},
-    },
+    mosaik_groups::{Overview, sweep::Sweep},
     mosaik_peers::util::{
         GroupId,
         inspection::{node, problem_kind, unix_millis},
@@ -161,9 +158,9 @@ impl Keeper {
     ) -> Vec<T> {
         let groups = &self.node.groups;
         let all = || groups.overview().iter().map(|group| *group.id()).collect();
-        sweep.lock().find(groups, all, limit, |id| {
-            look(groups.overview_of(&Scope::Only([*id].into())).first()?)
-        })
+        sweep
+            .lock()
+            .find(groups, all, limit, |id| look(&self.open_group(id)?))
     }
 
     /// Returns why the server is not ready: the node's own causes, and about `limit` from its

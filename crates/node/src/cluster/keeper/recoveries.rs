@@ -6,7 +6,6 @@
 
 use {
     super::{Keeper, Refusal, kept_of, registry::Command},
-    futures::future::try_join_all,
     mosaik_groups::{Overview, sweep::Scope},
     mosaik_peers::util::GroupId,
     mosaik_protocol::consensus::Term,
@@ -70,17 +69,14 @@ impl Keeper {
                     && (count > state.recoveries(&group) || has_merged)
                     // A restored server recovers groups of which it is no holder.
                     || state.misses_recovery(&group, count);
-                (is_unrecorded
-                    && state.fate(&group, self.copies.generation(&group)) != Fate::Dropped)
-                    .then_some(Command::Recovered {
+                (is_unrecorded && self.fate(&state, &group) != Fate::Dropped).then_some(
+                    Command::Recovered {
                         group,
                         keeper: self.id,
                         count,
-                    })
+                    },
+                )
             });
-        let changes: Vec<_> = changes.collect();
-        try_join_all(changes.into_iter().map(|command| self.execute(command)))
-            .await
-            .map(drop)
+        self.execute_all(changes.collect()).await
     }
 }

@@ -122,13 +122,7 @@ impl Keeper {
         if fate().is_some_and(|fate| fate != Fate::Listed) {
             self.refresh().await?;
         }
-        let listed = self
-            .state
-            .borrow()
-            .directory
-            .objects
-            .get(&id)
-            .map(|object| object.generation);
+        let listed = self.object(&id).map(|object| object.generation);
         if fate() == Some(Fate::Unknown)
             && request.existing.contains(&id)
             && [used, listed].iter().all(|generation| {
@@ -228,8 +222,7 @@ impl Keeper {
         };
         let group = self.kept_group(&id);
         let group = group.filter(|group| {
-            !group.is_observer
-                && self.state.borrow().fate(&id, self.copies.generation(&id)) != Fate::Dropped
+            !group.is_observer && self.fate(&self.state.borrow(), &id) != Fate::Dropped
         });
         let is_described = self.state.borrow().descriptions.contains_key(&id);
         let host = self

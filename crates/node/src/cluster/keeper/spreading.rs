@@ -7,7 +7,7 @@ use {
     super::{Keeper, kept_of},
     crate::cluster::{
         Refusal,
-        positional::{Caller, Received, ask, reply},
+        positional::{self, Caller, Received, ask, reply},
         refusals::{not_a_server, stopping},
     },
     core::time::Duration,
@@ -77,13 +77,10 @@ impl Keeper {
                 "leaders are preferred in {preferred}, but this server has no location, and so counts as outside it; set --location or MOSAIK_LOCATION"
             );
         }
-        let caller = functions
-            .caller()
-            .with_function_id(LEADERS)
-            .with_call_timeout(CALL_TIMEOUT);
+        let caller = positional::caller(functions, LEADERS);
         let spreader = Arc::new(Spreader {
             keeper: Arc::clone(self),
-            caller: caller.online_when(|when| when.minimum_of(0)).build(),
+            caller: caller.with_call_timeout(CALL_TIMEOUT).build(),
             nearness: preferred
                 .zip(own)
                 .map_or(0, |(preferred, own)| preferred.shared_parts(&own)),

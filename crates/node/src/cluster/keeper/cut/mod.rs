@@ -12,7 +12,7 @@ mod writing;
 
 use {
     super::Keeper,
-    crate::cluster::positional::{Caller, ask},
+    crate::cluster::positional::{self, Caller, ask},
     bytes::Bytes,
     choice::{Choice, Chosen},
     core::{
@@ -97,9 +97,8 @@ impl Keeper {
         if !self.state.borrow().is_in_service(&self.id) {
             return Err(CutError::Spare);
         }
-        let caller = self.node.functions.caller().with_function_id(BACKUPS);
-        let caller = caller.with_call_timeout(CALL_TIMEOUT).include_local(true);
-        let caller = caller.online_when(|when| when.minimum_of(0)).build();
+        let caller = positional::caller(&self.node.functions, BACKUPS).include_local(true);
+        let caller = caller.with_call_timeout(CALL_TIMEOUT).build();
         let mut attempt = 1;
         loop {
             let coordinator = Coordinator {
