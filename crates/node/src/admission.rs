@@ -13,7 +13,7 @@ use {
             Audience,
             keys::{Key, Keyring},
         },
-        util::{NetworkId, blocking, impl_debug, paths::anchored},
+        util::{NetworkId, blocking, impl_debug},
     },
     std::{path::PathBuf, sync::Arc},
     tokio::sync::watch,
@@ -25,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 #[derive(Default)]
 pub(super) struct Choices {
     pub(super) keys: Vec<String>,
-    files: Vec<PathBuf>,
+    pub(super) files: Vec<PathBuf>,
     pub(super) is_open: bool,
     /// Like `is_open`, but the environment still counts.
     pub(super) is_open_by_option: bool,
@@ -36,12 +36,6 @@ pub(super) struct Choices {
 impl_debug! { Choices { files, is_open, is_open_by_option, .. } }
 
 impl Choices {
-    pub(super) fn add_file(&mut self, path: PathBuf) {
-        // A key that was given as a path must stay recognizable, or an error would show it.
-        let is_key = mosaik_peers::util::paths::is_content(&path);
-        self.files.push(if is_key { path } else { anchored(path) });
-    }
-
     fn reads_environment(&self) -> bool {
         self.keys.is_empty() && self.files.is_empty() && !self.is_open
     }

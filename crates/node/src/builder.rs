@@ -24,7 +24,7 @@ use {
         transport::{Audience, Preset},
         util::{
             NetworkId, PeerId, impl_debug,
-            paths::{anchored, shown_path},
+            paths::{anchored, is_content, shown_path},
         },
     },
     mosaik_primitives::Limits,
@@ -117,6 +117,16 @@ pub struct Guard {
 
 impl_debug! { Guard { .. } }
 
+/// Fixes the file against later changes of the working directory. A secret that was given as a path
+/// must stay recognizable, or an error would show it.
+fn anchor_secret_file(path: PathBuf) -> PathBuf {
+    if is_content(&path) {
+        path
+    } else {
+        anchored(path)
+    }
+}
+
 /// Builds a [`Network`]. Only the network id is required.
 #[derive(Debug, Default)]
 #[must_use = "a builder does nothing until it is built"]
@@ -182,7 +192,7 @@ impl NetworkBuilder {
             external: environment::external_addresses()?.into_iter().collect(),
             data_dir: environment::path(environment::DATA_DIR).map(anchored),
             from_env: Deferred::read()?,
-            credentials: environment::credentials_file()?.map(CredentialsFile::anchor),
+            credentials: environment::credentials_file()?.map(anchor_secret_file),
             ..Self::default()
         };
         builder.keepers.role = environment::role()?;
@@ -230,7 +240,7 @@ impl NetworkBuilder {
     /// Starting fails with [`Error::NetworkKey`] if everybody may read the file, unless it is on a
     /// read-only mount.
     pub fn with_network_key_file(mut self, path: impl Into<PathBuf>) -> Self {
-        self.admission.add_file(path.into());
+        self.admission.files.push(anchor_secret_file(path.into()));
         self
     }
 
@@ -446,7 +456,7 @@ impl NetworkBuilder {
     ///
     /// Starting fails with [`Error::Credentials`] if the file is damaged or has expired.
     pub fn with_credentials_file(mut self, path: impl Into<PathBuf>) -> Self {
-        self.credentials = Some(CredentialsFile::anchor(path.into()));
+        self.credentials = Some(anchor_secret_file(path.into()));
         self
     }
 

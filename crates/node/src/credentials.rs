@@ -17,7 +17,7 @@ use {
                 Probe, problem_kind,
                 report::{Problem, Report, Subject},
             },
-            paths::{anchored, is_content, shown_path},
+            paths::shown_path,
             report,
         },
     },
@@ -74,16 +74,6 @@ async fn fetch_new_tickets(access: Arc<Access>, discovery: Discovery) {
 }
 
 impl CredentialsFile {
-    /// Fixes the file against later changes of the working directory. A secret stays recognisable,
-    /// so that `open` hides it.
-    pub(super) fn anchor(path: PathBuf) -> PathBuf {
-        if is_content(&path) {
-            path
-        } else {
-            anchored(path)
-        }
-    }
-
     pub(super) fn open(path: PathBuf, network: NetworkId, role: Role) -> Result<Self, Error> {
         if path.as_os_str().is_empty() {
             return Err(Error(
@@ -107,17 +97,11 @@ impl CredentialsFile {
     /// entry, with the time of its renewal.
     pub(super) fn start(self: Arc<Self>, discovery: &Discovery, ticket: (Ticket, DateTime<Utc>)) {
         discovery.set_access(&self.access);
-        discovery.tasks().spawn(fetch_new_tickets(
-            Arc::clone(&self.access),
-            discovery.clone(),
-        ));
+        let (access, tasks) = (Arc::clone(&self.access), discovery.tasks());
+        tasks.spawn(fetch_new_tickets(access, discovery.clone()));
         discovery.links().probes().add(&self);
-        discovery
-            .tasks()
-            .spawn(Arc::clone(&self.access).end_graces());
-        discovery
-            .tasks()
-            .spawn(self.follow(discovery.clone(), ticket));
+        tasks.spawn(Arc::clone(&self.access).end_graces());
+        tasks.spawn(self.follow(discovery.clone(), ticket));
     }
 
     /// Returns whether the node has new credentials.

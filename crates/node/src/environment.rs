@@ -176,16 +176,6 @@ pub fn check_runtime_dir() -> Result<(), Error> {
     checked.map_err(|why| invalid(RUNTIME_DIR, format_args!("{why}: {}", directory.display())))
 }
 
-fn derive_identity(text: &str) -> Result<SecretKey, &'static str> {
-    if text.trim().is_empty() {
-        // Reject empty text, or all nodes started with an unset shell variable would share a key.
-        return Err("an identity cannot be empty; is a variable unset?");
-    }
-    Ok(SecretKey::from_bytes(
-        Digest::from(text.as_bytes()).as_bytes(),
-    ))
-}
-
 /// Parses a saved identity. Any text gives a key, so a mixed-up file has to be
 /// recognized here: a key that is derived from a ticket or a key set would be public.
 pub fn parse_identity(text: &str) -> Result<SecretKey, &'static str> {
@@ -199,8 +189,12 @@ pub fn parse_identity(text: &str) -> Result<SecretKey, &'static str> {
         && text.bytes().all(|byte| byte.is_ascii_hexdigit())
     {
         Err("this looks like a damaged identity, which has 64 hex digits")
+    } else if text.is_empty() {
+        // Reject empty text, or all nodes started with an unset shell variable would share a key.
+        Err("an identity cannot be empty; is a variable unset?")
     } else {
-        derive_identity(text)
+        let secret = Digest::from(text.as_bytes());
+        Ok(SecretKey::from_bytes(secret.as_bytes()))
     }
 }
 

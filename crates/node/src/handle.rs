@@ -282,7 +282,7 @@ impl Network {
         tasks.spawn(inspect::gauges::export(Arc::clone(&subsystems)));
         let locator = Arc::new(cluster::Locator::new(&config.keepers, &subsystems));
         let (keeper, client) = cluster::start(&config.keepers, &subsystems, &locator, stored);
-        super::control::start(&links, &subsystems, inspect::report, opened, keeper.clone());
+        super::control::start(&subsystems, inspect::report, opened, keeper.clone());
         unowned.disarm();
         let running = Running {
             runtime: Handle::current(),
@@ -349,20 +349,14 @@ impl Network {
 
     /// Returns the node's addresses and relay, and the path and round-trip time to each peer.
     pub fn status(&self) -> NetworkStatus {
-        match &self.running {
-            Some(running) => {
-                NetworkStatus::of(&running.links, &running.subsystems.relays, &self.discovery)
-            }
-            None => NetworkStatus::default(),
-        }
+        let running = self.running.as_ref();
+        running.map_or_default(|running| NetworkStatus::of(&running.subsystems))
     }
 
     /// Returns what this node is doing, and its problems. See [`inspect`].
     pub fn inspect(&self) -> Report {
         let running = self.running.as_ref();
-        running.map_or_else(Report::default, |running| {
-            inspect::report(&running.subsystems)
-        })
+        running.map_or_default(|running| inspect::report(&running.subsystems))
     }
 
     /// Replaces the [relay token](NetworkBuilder::with_relay_token). Connections are not
@@ -371,16 +365,12 @@ impl Network {
     /// Resolves when the relays have responded. Unreachable relays get the token later. If some
     /// relays reject it, the others still use it, and the error names one that rejected it.
     pub async fn set_relay_token(&self, token: &str) -> Result<(), RelayTokenError> {
-        match &self.running {
-            Some(running) => {
-                let token = relay::token(token).map_err(RelayTokenError::Invalid)?;
-                let relays = &running.subsystems.relays;
-                relays.show(&running.links, &token).await?;
-                self.inherited.set_relay_token(token);
-                Ok(())
-            }
-            None => Err(RelayTokenError::NoRelays),
-        }
+        let running = self.running.as_ref().ok_or(RelayTokenError::NoRelays)?;
+        let token = relay::token(token).map_err(RelayTokenError::Invalid)?;
+        let relays = &running.subsystems.relays;
+        relays.show(&running.links, &token).await?;
+        self.inherited.set_relay_token(token);
+        Ok(())
     }
 
     /// Returns the discovery subsystem, which tracks the other nodes.

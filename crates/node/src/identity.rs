@@ -58,9 +58,8 @@ pub(super) fn load(directory: &Path) -> io::Result<SecretKey> {
         named => fs::remove_file(&new).and(named),
     };
     match named {
-        Ok(()) => {}
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return load(directory),
-        Err(error) => return Err(error),
+        named => named?,
     }
     sync_ancestors(directory)?;
     Ok(key)

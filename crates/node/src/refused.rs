@@ -9,4 +9,8 @@ impl Refused {
     pub(super) fn new(why: impl core::fmt::Display) -> Self {
         Self(why.to_string())
     }
+
+    pub(super) fn at(path: &std::path::Path, why: impl core::fmt::Display) -> Self {
+        Self(format!("{}: {why}", path.display()))
+    }
 }

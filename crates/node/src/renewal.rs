@@ -79,11 +79,8 @@ impl Renewal {
         T: Future<Output = Result<(Ticket, Expiration), E>> + Send + 'static,
         E: fmt::Display + Send + 'static,
     {
-        let discovery = network.discovery().clone();
-        let task = network
-            .discovery()
-            .tasks()
-            .spawn_owned(renew(discovery, timeout, issue));
+        let renewing = renew(network.discovery().clone(), timeout, issue);
+        let task = network.discovery().tasks().spawn_owned(renewing);
         Self { _task: task }
     }
 }

@@ -1,13 +1,10 @@
 //! [`NetworkStatus`]: a node's addresses, relay and peer connections.
 
 use {
+    crate::subsystems::Subsystems,
     core::{fmt, time::Duration},
     iroh::{RelayUrl, Watcher},
-    mosaik_peers::{
-        discovery::Discovery,
-        transport::{PeerPath, links::Links, relay::Relays},
-        util::PeerId,
-    },
+    mosaik_peers::{transport::PeerPath, util::PeerId},
     std::net::SocketAddr,
 };
 
@@ -65,13 +62,14 @@ pub enum NotDirect {
 }
 
 impl NetworkStatus {
-    pub(super) fn of(links: &Links, relays: &Relays, discovery: &Discovery) -> Self {
+    pub(super) fn of(node: &Subsystems) -> Self {
+        let (links, relays) = (node.discovery.links(), &node.relays);
         let endpoint = links.endpoint();
         let home = endpoint.as_ref().and_then(|endpoint| {
             let home = endpoint.home_relay_status().get();
             home.into_iter().next()
         });
-        let catalog = discovery.catalog();
+        let catalog = node.discovery.catalog();
         let mut peers = Vec::new();
         for id in links.connected() {
             let Some((path, rtt)) = links.path(&id) else {

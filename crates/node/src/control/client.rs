@@ -3,6 +3,7 @@
 #[cfg(unix)]
 use {
     super::message::{Arrived, Kind},
+    std::io,
     tokio::time::timeout,
 };
 use {
@@ -24,10 +25,7 @@ use {
         },
         util::{GroupId, PeerId, inspection::report::Report},
     },
-    std::{
-        io,
-        path::{Path, PathBuf},
-    },
+    std::path::{Path, PathBuf},
 };
 
 /// Response timeout. A busy node sends a heartbeat every second.
@@ -101,19 +99,22 @@ impl Target {
 
     /// Refuses a node of another release, because it wrongly counts this release's nodes as lost.
     async fn check_release(&self) -> Result<(), Refused> {
-        let question = request(message::WIRE_VERSION);
         // A report is large, so only a node that does not confirm the version is asked for one.
-        if let Ok(None | Some(VERSION)) = ask(self, question, RESPONSE_TIMEOUT, &|| true).await {
+        if let Ok(None | Some(VERSION)) = self.send(request(message::WIRE_VERSION)).await {
             return Ok(());
         }
-        let question = request(message::INSPECT);
-        let report: Option<Report> = ask(self, question, RESPONSE_TIMEOUT, &|| true).await?;
+        let report: Option<Report> = self.send(request(message::INSPECT)).await?;
         let other = report.as_ref().and_then(other_release_of);
         other.map_or(Ok(()), |other| Err(Refused::new(other)))
     }
 
+    /// Returns `None` if no node listens on the socket.
+    async fn send<D: Datum>(&self, asked: Request) -> Result<Option<D>, Refused> {
+        ask(self, asked, RESPONSE_TIMEOUT, &|| true).await
+    }
+
     async fn exchange<D: Datum>(&self, asked: Request) -> Result<D, Refused> {
-        let done = ask(self, asked, RESPONSE_TIMEOUT, &|| true).await?;
+        let done = self.send(asked).await?;
         done.ok_or_else(|| match self {
             Self::Directory(directory) => Refused::new(format_args!(
                 "no program uses {}: start the node first, so that it can look for the other voters",
@@ -156,13 +157,7 @@ pub(crate) fn listed() -> Vec<Listed> {
 #[mosaik_macros::precompiled]
 pub(crate) async fn inspect(socket: &Path) -> Result<Option<Report>, Refused> {
     let asked = request(message::INSPECT);
-    ask(
-        &Target::Socket(socket.to_owned()),
-        asked,
-        RESPONSE_TIMEOUT,
-        &|| true,
-    )
-    .await
+    Target::Socket(socket.to_owned()).send(asked).await
 }
 
 /// Returns the reporting node, if it cannot work with the nodes of this release.
@@ -177,9 +172,8 @@ pub(crate) fn other_release_of(report: &Report) -> Option<IncompatiblePeer> {
 /// Returns the live state of a node's groups, or their stored state if the node is stopped.
 #[mosaik_macros::precompiled]
 pub async fn status(directory: &Path) -> Result<NodeOverview, Refused> {
-    let asked = request(message::STATUS);
     let target = Target::Directory(directory.to_owned());
-    match ask(&target, asked, RESPONSE_TIMEOUT, &|| true).await? {
+    match target.send(request(message::STATUS)).await? {
         Some(overview) => Ok(overview),
         None => blocking(directory, stopped::overview).await,
     }
@@ -191,7 +185,7 @@ pub async fn back_up(
     to: &Path,
     wanted: impl Fn() -> bool + Send + 'static,
 ) -> Result<BackUp, Refused> {
-    let to = std::path::absolute(to).map_err(|error| path_error(to, &error))?;
+    let to = std::path::absolute(to).map_err(|error| Refused::at(to, error))?;
     let mut asked = request(message::BACK_UP);
     asked.path = to.as_os_str().as_encoded_bytes().to_vec();
     let target = Target::Directory(directory.to_owned());
@@ -232,10 +226,6 @@ fn request(ask: &str) -> Request {
     }
 }
 
-fn path_error(path: &Path, error: &io::Error) -> Refused {
-    Refused::new(format_args!("{}: {error}", path.display()))
-}
-
 async fn blocking<T: Send + 'static>(
     directory: &Path,
     work: impl FnOnce(&Path) -> Result<T, Refused> + Send + 'static,
@@ -274,12 +264,10 @@ async fn ask<D: Datum>(
             return Ok(None);
         }
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            return Err(Refused::new(format_args!(
-                "{}: only the user that the node runs as may do this, and root",
-                place.display()
-            )));
+            let why = "only the user that the node runs as may do this, and root";
+            return Err(Refused::at(place, why));
         }
-        Err(error) => return Err(path_error(place, &error)),
+        Err(error) => return Err(Refused::at(place, error)),
     };
     let talk = async {
         message::write(&mut stream, Kind::Done, &request).await?;

@@ -27,10 +27,7 @@ mod verify;
 
 use {
     super::{cluster::Keeper, store::Opened, subsystems::Subsystems},
-    mosaik_peers::{
-        transport::{links::Links, tasks::Tasks},
-        util::inspection::report::Report,
-    },
+    mosaik_peers::{transport::tasks::Tasks, util::inspection::report::Report},
     std::sync::Arc,
 };
 
@@ -63,13 +60,12 @@ pub(super) use {
 
 /// Starts the control server, which runs until the network closes.
 pub(super) fn start(
-    links: &Links,
     subsystems: &Arc<Subsystems>,
     #[cfg_attr(not(unix), expect(unused_variables))] report: fn(&Subsystems) -> Report,
     disk: Option<Opened>,
     #[cfg_attr(not(unix), expect(unused_variables))] keeper: Option<Arc<Keeper>>,
 ) {
-    let (tasks, groups) = (links.tasks(), &subsystems.groups);
+    let (tasks, groups) = (subsystems.discovery.tasks(), &subsystems.groups);
     if let Some(disk) = &disk {
         tasks.spawn(revival::run(
             disk.directory.clone(),
@@ -83,18 +79,14 @@ pub(super) fn start(
         ));
     }
     #[cfg(unix)]
-    server::serve(
-        server::Control {
-            network: *links.network_id(),
-            local: links.local_id(),
-            groups: groups.clone(),
-            subsystems: Arc::clone(subsystems),
-            report,
-            disk,
-            keeper,
-        },
-        tasks,
-    );
+    server::serve(server::Control {
+        local: subsystems.discovery.links().local_id(),
+        groups: groups.clone(),
+        subsystems: Arc::clone(subsystems),
+        report,
+        disk,
+        keeper,
+    });
 }
 
 /// Runs blocking disk I/O. Shutdown waits for it, so that the store is released afterwards.

@@ -35,7 +35,7 @@ fn write(path: &Path, groups: &[GroupId]) -> Result<(), Refused> {
     } else {
         mosaik_peers::util::replace_file(path, &bytes)
     };
-    written.map_err(|error| Refused::new(format_args!("{}: {error}", path.display())))
+    written.map_err(|error| Refused::at(path, error))
 }
 
 pub(super) async fn run(directory: PathBuf, groups: Groups, discovery: Discovery) {

@@ -25,11 +25,10 @@ use {
         primitives::Datum,
         transport::{links::header::VERSION, tasks::Tasks},
         util::{
-            GroupId, NetworkId, PeerId,
-            inspection::{problem_kind, report::Report},
+            GroupId, PeerId,
+            inspection::{node, problem_kind, report::Report},
         },
     },
-    mosaik_primitives::Digest,
     mosaik_storage::LogStore,
     std::{
         collections::{BTreeMap, BTreeSet},
@@ -54,7 +53,6 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct Control {
-    pub(super) network: NetworkId,
     pub(super) local: PeerId,
     pub(super) groups: Groups,
     pub(super) subsystems: Arc<Subsystems>,
@@ -65,10 +63,10 @@ pub(super) struct Control {
 }
 
 /// Serves the control sockets until the network closes. Failure to listen is only logged.
-pub(super) fn serve(control: Control, tasks: &Tasks) {
+pub(super) fn serve(control: Control) {
     let control = Arc::new(control);
     if let Some(Opened { directory, .. }) = &control.disk
-        && let Err(error) = spawn(Socket::listen(directory), &control, tasks)
+        && let Err(error) = spawn(Socket::listen(directory), &control)
     {
         warn!(
             directory = %directory.display(), %error,
@@ -76,23 +74,24 @@ pub(super) fn serve(control: Control, tasks: &Tasks) {
              directory only while the node is stopped",
         );
     }
-    tasks.spawn(serve_locally(control, tasks.clone()));
+    control.tasks().spawn(serve_locally(Arc::clone(&control)));
 }
 
 /// Listens in the runtime directories: at once for inspection, and for `mosaik group` once the node
 /// has joined a group.
-async fn serve_locally(control: Arc<Control>, tasks: Tasks) {
+async fn serve_locally(control: Arc<Control>) {
     let serve = |listening: Vec<_>| {
         let listening = listening.into_iter();
-        let spawned = listening.map(|listening| spawn(listening, &control, &tasks));
+        let spawned = listening.map(|listening| spawn(listening, &control));
         spawned.reduce(Result::or).and_then(Result::err)
     };
-    let name = Listed::file_name(&control.network, &control.local, &control.subsystems.name);
+    let network = control.subsystems.discovery.links().network_id();
+    let name = Listed::file_name(network, &control.local, &control.subsystems.name);
     let listening = local::listen(&name);
     if let Some(Opened { directory, .. }) = &control.disk {
         for (socket, _) in listening.iter().flatten() {
             let groups = control.groups.clone();
-            tasks.spawn(kept::maintain(
+            control.tasks().spawn(kept::maintain(
                 socket.path.clone(),
                 directory.clone(),
                 groups,
@@ -103,7 +102,7 @@ async fn serve_locally(control: Arc<Control>, tasks: Tasks) {
         info!(%error, "cannot create a control socket, so `mosaik inspect` misses this node");
     }
     let directory = control.disk.as_ref().map(|disk| disk.directory.as_path());
-    local::sweep_inspected(&control.network, &control.local, &name, directory).await;
+    local::sweep_inspected(network, &control.local, &name, directory).await;
     if control.groups.joins().wait_for(|any| *any).await.is_err() {
         return;
     }
@@ -120,16 +119,16 @@ async fn serve_locally(control: Arc<Control>, tasks: Tasks) {
 fn spawn(
     listening: io::Result<(Socket, std::os::unix::net::UnixListener)>,
     control: &Arc<Control>,
-    tasks: &Tasks,
 ) -> io::Result<()> {
     let (socket, listener) = listening?;
     listener.set_nonblocking(true)?;
     let listener = UnixListener::from_std(listener)?;
-    tasks.spawn(accept(socket, listener, Arc::clone(control), tasks.clone()));
+    let accepting = accept(socket, listener, Arc::clone(control));
+    control.tasks().spawn(accepting);
     Ok(())
 }
 
-async fn accept(socket: Socket, listener: UnixListener, control: Arc<Control>, tasks: Tasks) {
+async fn accept(socket: Socket, listener: UnixListener, control: Arc<Control>) {
     let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     // Dropping the socket deletes its file. That must happen before dropping `control` unlocks the
     // store, because another process may then create a socket at the same path.
@@ -137,10 +136,9 @@ async fn accept(socket: Socket, listener: UnixListener, control: Arc<Control>, t
     while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
         match listener.accept().await {
             Ok((stream, _)) => {
-                let control = Arc::clone(&control);
-                let tracked = tasks.clone();
-                tasks.spawn(async move {
-                    if let Err(error) = control.serve(stream, &tracked).await {
+                let serving = Arc::clone(&control);
+                control.tasks().spawn(async move {
+                    if let Err(error) = serving.serve(stream).await {
                         debug!(%error, "control request failed");
                     }
                     drop(permit);
@@ -155,11 +153,15 @@ async fn accept(socket: Socket, listener: UnixListener, control: Arc<Control>, t
 }
 
 impl Control {
-    async fn serve(self: Arc<Self>, mut stream: UnixStream, tasks: &Tasks) -> io::Result<()> {
+    fn tasks(&self) -> &Tasks {
+        self.subsystems.discovery.tasks()
+    }
+
+    async fn serve(self: Arc<Self>, mut stream: UnixStream) -> io::Result<()> {
         let arrived = Arrived::read(&mut stream, message::REQUEST_BYTES);
         let request: Request = timeout(IO_TIMEOUT, arrived).await??.value()?;
         match &*request.ask {
-            message::STATUS => reply(&mut stream, self.overview(tasks)).await,
+            message::STATUS => reply(&mut stream, self.overview()).await,
             message::INSPECT => {
                 reply(&mut stream, async { Ok((self.report)(&self.subsystems)) }).await
             }
@@ -169,7 +171,7 @@ impl Control {
             message::KEEPERS | message::PAUSE | message::RESUME => {
                 reply(&mut stream, self.keepers(&request)).await
             }
-            message::BACK_UP => reply(&mut stream, self.back_up(&request.path, tasks)).await,
+            message::BACK_UP => reply(&mut stream, self.back_up(&request.path)).await,
             other => {
                 let version = env!("CARGO_PKG_VERSION");
                 let why =
@@ -205,14 +207,14 @@ impl Control {
         }
     }
 
-    async fn overview(&self, tasks: &Tasks) -> Result<NodeOverview, Refused> {
+    async fn overview(&self) -> Result<NodeOverview, Refused> {
         let joined = self.groups.overview();
         let ((mut groups, is_stalled), mut bytes) = (self.shown(&joined), 0);
         // Skip a stalled disk, because reading it could hold up the answer that reports the stall.
         if let Some(disk) = self.disk.as_ref().filter(|_| !is_stalled) {
             let mut store = disk.store.clone();
             let directory = disk.directory.clone();
-            let read = blocking(tasks, move || {
+            let read = blocking(self.tasks(), move || {
                 let mut unused = BTreeSet::from_iter(store.groups().map_err(Refused::new)?);
                 unused.retain(|id| !groups.contains_key(id));
                 for Overview { config, .. } in joined {
@@ -238,8 +240,8 @@ impl Control {
         }
         Ok(NodeOverview {
             running: true,
-            node: Some(Digest::from_bytes(*self.local.as_bytes())),
-            network: Some(self.network),
+            node: Some(node(&self.local)),
+            network: Some(*self.subsystems.discovery.links().network_id()),
             disk_bytes: bytes,
             in_memory: self.disk.is_none(),
             process: Some(std::process::id()),
@@ -357,7 +359,7 @@ impl Control {
         }
     }
 
-    async fn back_up(&self, to: &[u8], tasks: &Tasks) -> Result<BackUp, Refused> {
+    async fn back_up(&self, to: &[u8]) -> Result<BackUp, Refused> {
         use std::os::unix::ffi::OsStrExt;
         let to = Path::new(std::ffi::OsStr::from_bytes(to)).to_owned();
         if !to.is_absolute() {
@@ -370,12 +372,12 @@ impl Control {
         if let Some(keeper) = &self.keeper
             && keeper.state.borrow().is_spread()
         {
-            blocking(tasks, move || backup::check(&from, &target)).await?;
+            blocking(self.tasks(), move || backup::check(&from, &target)).await?;
             let gathered = Box::pin(keeper.back_up_cluster(&to, &backup::COORDINATOR_FILES));
             let (copied, outside) = gathered.await.map_err(Refused::new)?;
             let finish =
                 move || cut::record(&to, &outside).and_then(|()| backup::summary(copied, &to));
-            return blocking(tasks, finish).await;
+            return blocking(self.tasks(), finish).await;
         }
         if let Some(keeper) = &self.keeper
             && let Err(why) = keeper.remove_deleted_values(false).await
@@ -392,7 +394,7 @@ impl Control {
         // shutdown) drops `asked`, and so cancels the backup.
         let asked = Arc::new(());
         let wanted = Arc::downgrade(&asked);
-        let written = blocking(tasks, move || {
+        let written = blocking(self.tasks(), move || {
             let written = backup::write(&store, &from, &to, &|| wanted.strong_count() > 0)?;
             Ok((written, store.groups().map_err(Refused::new)?))
         });
@@ -401,7 +403,7 @@ impl Control {
         self.check_topics()
             .map_err(|why| Refused::new(format!("{why}. Discard the backup")))?;
         let outside = cut.end(&self.groups, stored).await;
-        blocking(tasks, move || cut::record(&target, &outside)).await?;
+        blocking(self.tasks(), move || cut::record(&target, &outside)).await?;
         Ok(written)
     }
 }

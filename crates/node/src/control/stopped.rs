@@ -20,7 +20,7 @@ pub(super) fn expect_directory(path: &Path) -> Result<(), Refused> {
         }
         Err(error) => error.to_string(),
     };
-    Err(Refused::new(format_args!("{}: {what}", path.display())))
+    Err(Refused::at(path, what))
 }
 
 /// Opens a stopped node's store without modifying it.

@@ -297,14 +297,11 @@ impl DerivedBuilder {
             .filter(|_| self.guard.is_none());
         let key = self.secret.map(|secret| Key::new(&secret, &self.id));
         let key = key.transpose()?;
-        let mut config = self
-            .location
-            .into_iter()
-            .fold(
-                self.network.inheriting(admission),
-                NetworkBuilder::with_location,
-            )
-            .config()?;
+        let mut builder = self.network.inheriting(admission);
+        if let Some(location) = self.location {
+            builder = builder.with_location(location);
+        }
+        let mut config = builder.config()?;
         if config.secret_key.public() == self.parent_node {
             return Err(DeriveError::KeyOfParent.into());
         }

@@ -19,7 +19,7 @@ const MAX_SERVERS: usize = 64;
 
 pub(crate) fn report(local: &Subsystems) -> Report {
     let (links, me) = (local.discovery.links(), local.discovery.my_info());
-    let status = NetworkStatus::of(links, &local.relays, &local.discovery);
+    let status = NetworkStatus::of(local);
     let peers = status.peers.iter().map(|peer| {
         report!(PeerReport {
             id: node(&peer.id),
