@@ -148,13 +148,10 @@ impl Corridor {
         if hop == 0 {
             consumer = consumer.stop_at_no_gaps();
         }
-        let senders = chain.sender_of(hop).into_iter();
-        Ok(senders
-            .fold(
-                consumer,
-                mosaik_messaging::streams::consumer::Builder::require_ticket,
-            )
-            .build())
+        if let Some(sender) = chain.sender_of(hop) {
+            consumer = consumer.require_ticket(sender);
+        }
+        Ok(consumer.build())
     }
 
     /// Returns a builder to serve calls from the previous zone, or from any sender in the first.
@@ -307,12 +304,10 @@ impl Chain {
         parent: &Parent,
         hop: usize,
     ) -> Caller<Req, Res, E> {
-        let caller = parent.functions.caller().with_function_id(self.hop_id(hop));
-        let senders = self.sender_of(hop).into_iter();
-        let caller = senders.fold(
-            caller,
-            mosaik_messaging::functions::caller::Builder::require_caller_ticket,
-        );
+        let mut caller = parent.functions.caller().with_function_id(self.hop_id(hop));
+        if let Some(sender) = self.sender_of(hop) {
+            caller = caller.require_caller_ticket(sender);
+        }
         caller.require_handler_ticket(self.gate(hop)).build()
     }
 }

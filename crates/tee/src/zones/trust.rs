@@ -162,6 +162,10 @@ impl Trust {
             .map(Ticket::data)
     }
 
+    pub(super) fn manifest_of(&self, peer: &PeerEntry) -> Option<Manifest> {
+        Manifest::parse(self.published_by(peer)?).ok()
+    }
+
     /// Returns whether a peer [enforces](Manifest::enforces) `manifest`, or `None` if it publishes
     /// none. If it publishes several, all must enforce it, because each is used by some part of the
     /// peer. Call this only for attested peers.
@@ -235,9 +239,7 @@ impl Trust {
 
     /// Returns whether a peer satisfies the manifest that it publishes, however old that is.
     pub(super) fn satisfies_own_manifest(&self, peer: &PeerEntry) -> bool {
-        let manifest = self
-            .published_by(peer)
-            .and_then(|encoded| Manifest::parse(encoded).ok());
+        let manifest = self.manifest_of(peer);
         let manifest = manifest.filter(|manifest| self.0.zone.check_origin(manifest).is_ok());
         manifest.is_some_and(|manifest| {
             tickets::judge(&manifest.policy(self.0.zone.collateral()), peer).is_ok()

@@ -136,18 +136,13 @@ impl Owner {
     /// Gives the manifest to the running guests, and waits until all that it admits use it.
     pub async fn publish(&self) -> Result<(), OwnerError> {
         let deadline = Instant::now() + self.timeout;
-        let guests = self.attested_guests(deadline).await?;
+        let mut guests = self.attested_guests(deadline).await?;
         let attested: BTreeSet<_> = guests.iter().map(|guest| *guest.id()).collect();
         let (trust, tag) = (self.trust.clone(), self.trust.member_tag());
-        let members = guests
-            .into_iter()
-            .filter(move |guest| guest.tags().contains(&tag));
-        let evicted: Vec<_> =
-            blocking(move || members.map(|member| trust.excludes(&member)).collect()).await;
-        let (members, evicted) = (
-            evicted.len(),
-            evicted.into_iter().filter(|is_evicted| *is_evicted).count(),
-        );
+        guests.retain(|guest| guest.tags().contains(&tag));
+        let members = guests.len();
+        let count_evicted = move || guests.iter().filter(|guest| trust.excludes(guest)).count();
+        let evicted = blocking(count_evicted).await;
         if evicted > 0 && evicted * 2 >= members && !self.force {
             return Err(OwnerError::EvictsMajority { evicted, members });
         }

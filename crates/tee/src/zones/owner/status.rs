@@ -2,7 +2,7 @@
 
 use {
     super::{Owner, OwnerError, SETTLE_TIME, wait_for_next_poll},
-    crate::zones::{Manifest, trust::measurements_of},
+    crate::zones::trust::measurements_of,
     mosaik_peers::util::PeerId,
     tokio::time::{Instant, sleep},
 };
@@ -74,10 +74,7 @@ impl Owner {
                         .count(),
                 },
             };
-            let manifest = self
-                .trust
-                .published_by(&guest)
-                .and_then(|encoded| Manifest::parse(encoded).ok());
+            let manifest = self.trust.manifest_of(&guest);
             let image = measurements_of(&guest).and_then(|measurements| {
                 let mut manifests = [&self.manifest].into_iter().chain(&manifest);
                 manifests.find_map(|manifest| Some(manifest.image_of(&measurements)?.name.clone()))
