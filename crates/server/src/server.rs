@@ -133,6 +133,10 @@ impl Server {
     }
 }
 
+pub(crate) fn already_running() -> RoleError {
+    RoleError("the node already runs a server".into())
+}
+
 pub(crate) fn keeper(network: &Network) -> Result<&Arc<Keeper>, RoleError> {
     network.keeper().ok_or_else(|| {
         RoleError("a server needs the role of a keeper, such as server:3 or keeper:3".into())

@@ -12,6 +12,7 @@ use {
         forwarding::ForwardedRequest,
         object::{Details, Error, Object, ObjectState, rule_names},
         registry::{described_ids, description_of},
+        server::already_running,
         topics,
     },
     bytes::Bytes,
@@ -132,8 +133,7 @@ pub(crate) fn serve(
         .ok()
         .zip(forwarded.ok())
         .filter(|_| exports.iter().all(Option::is_some));
-    let handlers = handlers.ok_or_else(|| RoleError("the node already runs a server".into()))?;
-    Ok((handlers, exports, admin))
+    Ok((handlers.ok_or_else(already_running)?, exports, admin))
 }
 
 fn stopping() -> Error {

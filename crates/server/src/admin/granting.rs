@@ -8,15 +8,14 @@ use {
     mosaik_peers::{
         credentials::{Access, Holder},
         peer::PeerInfo,
-        util::GroupId,
+        util::{GroupId, inspection::unix_millis},
     },
     mosaik_primitives::Digest,
     mosaik_state::cluster::{
         grants::{Amount, Change, Kind, Need, Target},
         registry::{Command, TOPIC_PREFIX, name_of},
     },
-    mosaik_topics::wire::unix_ms,
-    std::{sync::Arc, time::SystemTime},
+    std::sync::Arc,
 };
 
 fn access(keeper: &Keeper) -> Result<&Arc<Access>, Error> {
@@ -219,7 +218,7 @@ pub(super) async fn change(keeper: &Keeper, peer: &PeerInfo, change: Change) -> 
             .state
             .borrow()
             .grants
-            .check(&change, unix_ms(SystemTime::now()))
+            .check(&change, unix_millis())
             .map_err(Error::Invalid)
     };
     check_servers(keeper, peer, &change)?;

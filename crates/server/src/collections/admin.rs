@@ -31,7 +31,7 @@ fn denied(refusal: Refusal) -> Error {
 
 impl CollectionServer {
     async fn current(&self, group: &GroupId) -> Result<Arc<dyn Replica>, Error> {
-        let (_, replica) = self.get(group).ok_or_else(|| {
+        let replica = self.replica(group).ok_or_else(|| {
             Error::Unavailable("the collection is not open on the server".to_owned())
         })?;
         replica
@@ -76,7 +76,7 @@ impl CollectionServer {
     fn summaries(&self, description: &Description) -> Vec<Summary> {
         self.same_name(description)
             .iter()
-            .filter_map(|id| Some(self.get(id)?.1.summary()))
+            .filter_map(|id| Some(self.replica(id)?.summary()))
             .collect()
     }
 
@@ -208,8 +208,8 @@ impl CollectionServer {
             .is_some_and(|description| description.is_lock());
         // A copy that is still arriving knows neither the holder nor the tokens.
         let is_arriving = self
-            .get(group)
-            .is_none_or(|(_, replica)| !replica.shared().has_history());
+            .replica(group)
+            .is_none_or(|replica| !replica.shared().has_history());
         if is_arriving
             && self.keeper.exists(group)
             && !self.keeper.connected_holders(group).is_empty()
@@ -227,8 +227,8 @@ impl CollectionServer {
             ));
         }
         Ok(self
-            .get(group)
-            .and_then(|(_, replica)| replica.token())
+            .replica(group)
+            .and_then(|replica| replica.token())
             .unwrap_or(0))
     }
 
@@ -292,13 +292,7 @@ impl CollectionServer {
         description: &Description,
         peer: &PeerInfo,
     ) -> Result<(), Error> {
-        self.keeper
-            .describe(
-                group,
-                description.with_own_timing(),
-                self.settings.max_collections,
-            )
-            .await?;
+        self.describe(group, description).await?;
         self.current(&group).await?;
         Ok(self.take(group, description, Some(peer)).await?)
     }

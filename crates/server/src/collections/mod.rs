@@ -10,7 +10,7 @@ mod review;
 mod tests;
 
 use {
-    super::{Server, registry::described_ids, topics},
+    super::{Server, registry::described_ids, server::already_running, topics},
     core::{convert::Infallible, sync::atomic::AtomicBool, time::Duration},
     futures::future::BoxFuture,
     mosaik_collections::description::{Description, validators},
@@ -76,7 +76,7 @@ impl CollectionServer {
     ) -> Result<Arc<Self>, RoleError> {
         let mut host = keeper.host.lock();
         if host.as_ref().is_some_and(|host| host.strong_count() > 0) {
-            return Err(RoleError("the node already runs a server".into()));
+            return Err(already_running());
         }
         let server = Arc::new(Self {
             settings,
@@ -122,6 +122,16 @@ impl CollectionServer {
             .is_listed(group)
             .then(|| self.held.lock().get(group)?.clone().ok())?;
         held.filter(|(_, replica)| !replica.shared().is_dropped())
+    }
+
+    fn replica(&self, group: &GroupId) -> Option<Arc<dyn Replica>> {
+        self.get(group).map(|(_, replica)| replica)
+    }
+
+    /// Records a collection in the registry.
+    async fn describe(&self, group: GroupId, description: &Description) -> Result<(), Refusal> {
+        let (bytes, limit) = (description.with_own_timing(), self.settings.max_collections);
+        self.keeper.describe(group, bytes, limit).await
     }
 
     fn recorded(&self, group: &GroupId) -> Option<Description> {

@@ -88,8 +88,8 @@ impl CollectionServer {
             let (before, mut all) = (listed(), Vec::new());
             for &(id, is_bound) in &before.1 {
                 let is_needed = before.1.len() > 1 && id == *own || is_bound;
-                match self.get(&id) {
-                    Some((_, replica))
+                match self.replica(&id) {
+                    Some(replica)
                         if !is_needed
                             || !self.keeper.exists(&id)
                             || replica.refresh().await.is_ok() =>
@@ -316,13 +316,7 @@ impl CollectionServer {
                         token: 0,
                     })
                     .await?;
-                self.keeper
-                    .describe(
-                        *group,
-                        asked.with_own_timing(),
-                        self.settings.max_collections,
-                    )
-                    .await?;
+                self.describe(*group, asked).await?;
                 return Err(changing());
             }
             self.check_slot(group)?;
@@ -335,8 +329,8 @@ impl CollectionServer {
         let is_adopted = self.keeper.state.borrow().origins.get(group) == Some(&None);
         is_adopted
             && self
-                .get(group)
-                .is_none_or(|(_, replica)| !replica.shared().is_online())
+                .replica(group)
+                .is_none_or(|replica| !replica.shared().is_online())
     }
 
     /// Makes `group` the collection that accepts the name's writes. Without a client, the server
@@ -347,11 +341,7 @@ impl CollectionServer {
         asked: &Description,
         client: Option<&PeerInfo>,
     ) -> Result<(), Refusal> {
-        let replica = |id| {
-            self.get(&id)
-                .map(|(_, replica)| replica)
-                .ok_or_else(changing)
-        };
+        let replica = |id| self.replica(&id).ok_or_else(changing);
         for _ in 0..MAX_STEPS {
             let view = self.view(&group, asked).await?;
             let own = view.get(&group).ok_or_else(changing)?;

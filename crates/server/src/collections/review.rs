@@ -219,7 +219,7 @@ impl CollectionServer {
                 !holder.succession.is_closed()
                     && holder.is_stranded_by(&group, None, &description.predecessors)
             });
-        if is_hiding && let Some((_, replica)) = self.get(&group) {
+        if is_hiding && let Some(replica) = self.replica(&group) {
             let seal = names::seal(self.view(&group, description).await?.revision);
             replica.seal(succession.transitions, seal).await?;
         }

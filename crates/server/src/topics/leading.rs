@@ -5,10 +5,9 @@ use {
     super::{
         agenda::{INTERVAL, LEADING_INTERVAL},
         replica::Replica,
-        store::wall_clock,
     },
     core::time::Duration,
-    mosaik_peers::util::inspection::problem_kind,
+    mosaik_peers::util::inspection::{problem_kind, unix_millis},
     mosaik_topics::{state::Operation, wire::POLL},
     tokio::time::Instant,
 };
@@ -37,7 +36,7 @@ fn ahead(time: u64, clock: u64) -> Option<String> {
 }
 
 pub(super) fn time_until_due(due: u64) -> Duration {
-    Duration::from_millis(due.saturating_sub(wall_clock())).clamp(TICK_GAP, MAX_WAIT)
+    Duration::from_millis(due.saturating_sub(unix_millis())).clamp(TICK_GAP, MAX_WAIT)
 }
 
 impl Replica {
@@ -45,7 +44,7 @@ impl Replica {
     /// exactly; the others can be late by `INTERVAL`.
     pub(super) async fn tick(self) -> Option<Duration> {
         let is_due = {
-            let (state, now) = (self.store.state.read(), wall_clock());
+            let (state, now) = (self.store.state.read(), unix_millis());
             let ticked_at = *self
                 .store
                 .progress
@@ -64,7 +63,7 @@ impl Replica {
                 return Some(INTERVAL);
             }
         }
-        let (state, now) = (self.store.state.read(), wall_clock());
+        let (state, now) = (self.store.state.read(), unix_millis());
         let left = Duration::from_millis(state.next_tick()?.saturating_sub(now));
         let left = if now < state.now {
             INTERVAL
@@ -106,7 +105,7 @@ impl Replica {
             .map(|state| state.now);
         let remedy = "Correct the servers' clocks. Times never decrease, so the difference shrinks by only 3 hours a day. \
                       Meanwhile start readers by offset, or copy the items to a topic with another name and delete this one.";
-        let detail = time.and_then(|time| ahead(time, wall_clock()));
+        let detail = time.and_then(|time| ahead(time, unix_millis()));
         let is_busy = is_unfit || detail.is_some();
         self.show(problem_kind::CLOCK_AHEAD, false, detail, remedy);
         is_busy.then_some(LEADING_INTERVAL)

@@ -3,7 +3,8 @@
 
 use {
     super::{
-        TopicServer, agenda::INTERVAL, reading::PAGE_BYTES, replica::Replica, scanning::MAX_PAGES,
+        TopicServer, agenda::INTERVAL, pending::first_page, reading::PAGE_BYTES, replica::Replica,
+        scanning::MAX_PAGES,
     },
     bytes::Bytes,
     core::time::Duration,
@@ -14,8 +15,8 @@ use {
     mosaik_topics::{
         Error, MAX_HEADER_BYTES, MAX_ITEM_BYTES,
         state::{
-            Annex, Burial, Closed, DEAD, Draft, Letter, MAX_CLAIMED, Note, Operation, Origin,
-            Place, Settings, hash,
+            Annex, Burial, Closed, DEAD, Draft, Letter, Note, Operation, Origin, Place, Settings,
+            hash,
         },
         wire::{Refusal, Seek},
     },
@@ -183,18 +184,8 @@ impl Replica {
     fn dead_letters(&self) -> Option<(String, Vec<Burial>, Closed)> {
         let state = self.store.state.read();
         state.groups.iter().find_map(|(name, group)| {
-            let mut bytes = 0;
-            let letters =
-                group
-                    .dead()
-                    .take(MAX_CLAIMED as usize)
-                    .take_while(|Burial { grant, .. }| {
-                        bytes += grant.size as usize;
-                        bytes <= 2 * MAX_ITEM_BYTES
-                    });
-            Some(letters.collect::<Vec<_>>())
-                .filter(|letters| !letters.is_empty())
-                .map(|letters| (name.clone(), letters, state.closed_letters(name)))
+            let letters = first_page(group.dead(), 2 * MAX_ITEM_BYTES, |letter| letter.grant.size);
+            (!letters.is_empty()).then(|| (name.clone(), letters, state.closed_letters(name)))
         })
     }
 

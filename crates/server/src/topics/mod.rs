@@ -39,7 +39,7 @@ mod store;
 mod throttle;
 
 use {
-    super::{Server, calls, forwarding::Forwarder},
+    super::{Server, calls, forwarding::Forwarder, server::already_running},
     agenda::{Agenda, Task},
     core::{convert::Infallible, sync::atomic::AtomicBool},
     disks::Disks,
@@ -216,7 +216,7 @@ pub(super) async fn run(
         .ok()
         .zip(bundles.ok())
         .zip(disks.ok())
-        .ok_or_else(|| RoleError("the node already runs a server".into()))?;
+        .ok_or_else(already_running)?;
     let _tasks = Task::ALL.map(|task| {
         let host = Arc::clone(host);
         network.discovery().tasks().spawn_owned(async move {

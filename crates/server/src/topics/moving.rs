@@ -15,13 +15,12 @@ use {
         disks::Question,
         log::{Change, Command, Key, Label, Log, SHARED, topic_id},
         replica::Replica,
-        report,
         store::Saved,
     },
     bytes::Bytes,
     core::{convert::Infallible, sync::atomic::Ordering, time::Duration},
     futures::{StreamExt, future::join_all, stream::FuturesUnordered},
-    mosaik_peers::util::inspection::{node, problem_kind},
+    mosaik_peers::util::inspection::problem_kind,
     mosaik_state::cluster::registry,
     mosaik_topics::{
         Error,
@@ -43,13 +42,9 @@ const PARK_GRACE: Duration = Duration::from_millis(500);
 impl Replica {
     /// Returns whether a move would neither wait for a server, nor interrupt an import or a repair.
     fn may_close(&self) -> bool {
-        let group = &self.log.group;
-        let voters = report::voters(&group.shared());
         self.log.is_steady(&self.node)
-            && group.leader().is_some()
-            && report::of_store(&self.store, &voters, node(&group.local_id()))
-                .incomplete
-                .is_empty()
+            && self.log.group.leader().is_some()
+            && self.report().incomplete.is_empty()
             && !self.store.state.read().is_importing()
             && self.check_disks().is_ok()
     }

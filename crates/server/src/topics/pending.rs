@@ -13,16 +13,20 @@ use {
 };
 
 /// The most bytes of records that one page reads to get their keys.
-const MAX_READ_BYTES: u64 = 4 << 20;
+const MAX_READ_BYTES: usize = 4 << 20;
 
 type Page = (Vec<Unfinished>, Option<Cursor>);
 
-/// Returns the first items that fit in a page.
-fn first_page<T>(items: impl Iterator<Item = T>, size: impl Fn(&T) -> u32) -> Vec<T> {
+/// Returns the first items that fit in a page of `max_bytes`.
+pub(super) fn first_page<T>(
+    items: impl Iterator<Item = T>,
+    max_bytes: usize,
+    size: impl Fn(&T) -> u32,
+) -> Vec<T> {
     let mut bytes = 0;
     let fitting = items.take(MAX_CLAIMED as usize).take_while(|item| {
-        bytes += u64::from(size(item));
-        bytes <= MAX_READ_BYTES
+        bytes += size(item) as usize;
+        bytes <= max_bytes
     });
     fitting.collect()
 }
@@ -87,7 +91,7 @@ impl Replica {
                 let all = group.unfinished(after);
                 all.filter(|(_, grant)| (grant.deliveries > 0) == tried)
             };
-            let page = first_page(items(), |(_, grant)| grant.size);
+            let page = first_page(items(), MAX_READ_BYTES, |(_, grant)| grant.size);
             let is_last = items().nth(page.len()).is_none();
             let page = page.into_iter();
             let page =
@@ -157,7 +161,8 @@ impl Replica {
 
     async fn list_delayed(&self, name: &str, from: u64) -> Result<Page, Error> {
         let (page, filter): (Vec<Kept>, _) = self.with_group(name, |state, group| {
-            let page = first_page(state.delayed_from(from).copied(), |item| item.size);
+            let delayed = state.delayed_from(from).copied();
+            let page = first_page(delayed, MAX_READ_BYTES, |item| item.size);
             (page, group.filter().cloned())
         })?;
         let records = self

@@ -1,7 +1,8 @@
 //! The requests that wait for items: reads and claims.
 
 use {
-    super::{reading::PAGE_BYTES, replica::Replica, store::wall_clock},
+    super::{reading::PAGE_BYTES, replica::Replica},
+    mosaik_peers::util::inspection::unix_millis,
     mosaik_topics::{
         Error,
         state::{Claim, Filter, Operation, Outcome, Place, Scan, Turn},
@@ -46,7 +47,7 @@ impl Replica {
             {
                 Step::Claim { with_scan: true }
             }
-            Some(group) if group.has_news(wall_clock()) => Step::Claim { with_scan: false },
+            Some(group) if group.has_news(unix_millis()) => Step::Claim { with_scan: false },
             Some(group) if claim.until_drained && state.is_drained(group) => Step::Drained,
             Some(_) => Step::Wait,
             None => Step::Claim { with_scan: false },

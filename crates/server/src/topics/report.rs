@@ -1,12 +1,13 @@
 //! Describes a topic's state for reports.
 
 use {
-    super::store::{Store, wall_clock},
+    super::store::Store,
     mosaik_groups::Shared,
     mosaik_peers::util::{
         inspection::{
             node,
             report::{ConsumerGroupReport, TopicReport},
+            unix_millis,
         },
         report,
     },
@@ -32,7 +33,7 @@ pub(super) fn of_store(store: &Store, voters: &[(Digest, u64)], local: Digest) -
     let own = (!store.is_complete()).then_some(local);
     report!(TopicReport {
         incomplete: others.map(|(id, _)| *id).chain(own).collect(),
-        ..of_topic(&state, &store.name, wall_clock())
+        ..of_topic(&state, &store.name, unix_millis())
     })
 }
 

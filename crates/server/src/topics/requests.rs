@@ -1,8 +1,11 @@
 //! Answers the requests to a topic that `admission` has let through.
 
 use {
-    super::{TopicServer, grants, reading::PAGE_BYTES, replica::Replica, store::wall_clock},
-    mosaik_peers::{peer::PeerInfo, util::progress::worker_label},
+    super::{TopicServer, grants, reading::PAGE_BYTES, replica::Replica},
+    mosaik_peers::{
+        peer::PeerInfo,
+        util::{inspection::unix_millis, progress::worker_label},
+    },
     mosaik_state::cluster::grants::Need,
     mosaik_topics::{
         Error, MAX_ITEM_BYTES,
@@ -108,7 +111,7 @@ impl TopicServer {
                     .store
                     .state
                     .read()
-                    .removed_by(&settings, wall_clock()),
+                    .removed_by(&settings, unix_millis()),
             ),
             Request::Execute(turn, operation) => {
                 self.execute(replica, turn, operation, client).await?

@@ -14,16 +14,12 @@ use {
     },
     mosaik_peers::util::GroupId,
     mosaik_state::parts,
-    mosaik_topics::{
-        state::{Entry, Frozen, Kept, Outcome, Segment, State},
-        wire::unix_ms,
-    },
+    mosaik_topics::state::{Entry, Frozen, Kept, Outcome, Segment, State},
     parking_lot::{Mutex, RwLock},
     std::{
         collections::BTreeMap,
         io,
         sync::{Arc, OnceLock, Weak},
-        time::SystemTime,
     },
     tokio::sync::{Semaphore, watch},
 };
@@ -363,8 +359,12 @@ impl Store {
         outcome
     }
 
-    /// Replaces the state. The `tail` has its last records, if the files may lack them.
+    /// Reopens the store, and replaces the state. The `tail` has its last records, if the files may
+    /// lack them.
     pub(super) fn replace(self: &Arc<Self>, new: State, tail: Vec<Part>) {
+        // Reopen the store first, because a move treats the state of a closed store as final.
+        self.is_parked.store(false, Ordering::Release);
+        self.is_closed.store(false, Ordering::Release);
         if self.files.backlog_bytes() > 0 {
             self.files.flush();
         }
@@ -385,8 +385,4 @@ impl Store {
         self.marks.clear();
         self.wake();
     }
-}
-
-pub(super) fn wall_clock() -> u64 {
-    unix_ms(SystemTime::now())
 }

@@ -133,9 +133,6 @@ impl Table {
     fn replace_own(&self, state: State, is_closed: bool) {
         self.mark_replaced();
         if let Some(store) = &self.own {
-            store.is_parked.store(false, Ordering::Release);
-            // Reopen the store first, because a move treats the state of a closed store as final.
-            store.is_closed.store(false, Ordering::Release);
             store.replace(state, Vec::new());
             store.is_closed.store(is_closed, Ordering::Release);
             store.wake();
@@ -157,10 +154,6 @@ impl Table {
                 Some(store) => {
                     remaining.remove(&label.name);
                     *store.label.lock() = label;
-                    // Reopen the store first, because a move treats the state of a closed store as
-                    // final.
-                    store.is_parked.store(false, Ordering::Release);
-                    store.is_closed.store(false, Ordering::Release);
                     store.replace(state, tail);
                     new.insert(store);
                 }
