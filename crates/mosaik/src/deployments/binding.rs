@@ -92,11 +92,7 @@ impl<D> Binding<D> {
             surface: Surface {
                 node,
                 deployment: observer.fingerprint.id(),
-                path: format!(
-                    "{}/{}",
-                    observer.fingerprint.service(),
-                    observer.fingerprint.name()
-                ),
+                path: observer.fingerprint.path(),
                 items,
             },
             observer,

@@ -131,6 +131,11 @@ impl Fingerprint {
         &self.intent.name
     }
 
+    /// Returns `service/name`, as grants, logs and metrics name the instance.
+    pub(super) fn path(&self) -> String {
+        format!("{}/{}", self.service(), self.name())
+    }
+
     /// Returns the public key that signs the instance's successors.
     pub const fn operator(&self) -> Option<[u8; 32]> {
         self.intent.operator

@@ -42,6 +42,12 @@ pub(super) struct Claims {
 
 pub(super) type Peers = BTreeMap<PeerId, Arc<Claims>>;
 
+/// Returns every mismatch with the peer that advertises it.
+pub(super) fn all_mismatches(peers: &Peers) -> impl Iterator<Item = (PeerId, &Mismatch)> {
+    let all = peers.iter();
+    all.flat_map(|(peer, claims)| claims.mismatches.iter().map(|mismatch| (*peer, mismatch)))
+}
+
 pub(super) struct Observer {
     pub(super) fingerprint: Fingerprint,
     pub(super) discovery: Discovery,
@@ -123,8 +129,7 @@ impl Observer {
     pub(super) fn unexpected<'p>(&self, peers: &'p Peers) -> Vec<(PeerId, &'p Mismatch)> {
         let epoch = self.fingerprint.epoch();
         let is_superseded = self.history.borrow().after(&self.fingerprint).is_some();
-        let all = peers.iter();
-        all.flat_map(|(peer, claims)| claims.mismatches.iter().map(|mismatch| (*peer, mismatch)))
+        all_mismatches(peers)
             .filter(|(_, mismatch)| {
                 mismatch.epoch == epoch || mismatch.epoch > epoch && !is_superseded
             })
@@ -161,8 +166,7 @@ struct Reports {
 
 impl Reports {
     fn new(observer: &Observer) -> Self {
-        let ours = &observer.fingerprint;
-        let instance = format!("{}/{}", ours.service(), ours.name());
+        let instance = observer.fingerprint.path();
         let labels = [
             ("network", network_label(&observer.discovery)),
             ("instance", instance.clone()),

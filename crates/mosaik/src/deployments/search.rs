@@ -6,7 +6,7 @@ use {
         configuration::Access,
         error::BindError,
         history::Step,
-        observer::{Observer, Peers, READ_INTERVAL},
+        observer::{Observer, Peers, READ_INTERVAL, all_mismatches},
         surface::Item,
     },
     core::{pin::pin, time::Duration},
@@ -193,15 +193,8 @@ impl<'o> Search<'o> {
         let is_verified = |peer: &PeerId| {
             !self.policies.is_empty() && matches!(self.verdicts.get(peer), Some(Ok(())))
         };
-        let mismatches: Vec<(bool, PeerId, &Mismatch)> = peers
-            .iter()
-            .flat_map(|(peer, claims)| {
-                claims
-                    .mismatches
-                    .iter()
-                    .map(move |mismatch| (peer, mismatch))
-            })
-            .map(|(peer, mismatch)| (is_verified(peer), *peer, mismatch))
+        let mismatches: Vec<(bool, PeerId, &Mismatch)> = all_mismatches(peers)
+            .map(|(peer, mismatch)| (is_verified(&peer), peer, mismatch))
             .collect();
         let closest = mismatches.iter().min_by_key(|(is_verified, _, mismatch)| {
             (

@@ -24,10 +24,8 @@ pub fn admit_guest(network: &Network) -> bool {
 
 /// Logs and counts a request that the gateway has refused by itself, if the node has credentials.
 pub fn record_refusal(network: &Network, why: &str) {
-    if let Some((access, guest)) = network
-        .discovery()
-        .access()
-        .zip(network.functions().guest())
+    if let Some(access) = network.discovery().access()
+        && let Some(guest) = network.functions().guest()
     {
         access.record(&guest.entry, &Refused::guest(why));
     }

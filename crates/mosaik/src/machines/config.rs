@@ -5,7 +5,11 @@ use {
     core::{ops::RangeInclusive, time::Duration},
     mosaik_groups::ConsensusConfig,
     mosaik_machines::MAX_SHARDS,
-    mosaik_peers::{tickets::TicketValidator, util::impl_debug},
+    mosaik_node::Network,
+    mosaik_peers::{
+        tickets::{Policy, TicketValidator},
+        util::impl_debug,
+    },
     std::sync::Arc,
 };
 
@@ -97,6 +101,10 @@ impl Config {
             election_timeout_jitter: timeout / 4,
             ..default
         })
+    }
+
+    pub(super) fn policy(&self, network: &Network, name: &'static str) -> Policy {
+        Policy::new(network.network_id(), name, |_| true, &self.validators)
     }
 
     pub(super) fn of_topic(&self) -> mosaik_topics::Config {

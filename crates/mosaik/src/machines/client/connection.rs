@@ -113,12 +113,7 @@ impl Connection {
             discovery: network.discovery().clone(),
             locator: Arc::clone(&network.locator),
             caller: caller.online_when(|when| when.minimum_of(0)).build(),
-            members: Policy::new(
-                network.network_id(),
-                "a machine's members",
-                |_| true,
-                &config.validators,
-            ),
+            members: config.policy(network, "a machine's members"),
             own,
             needs_servers: network.groups().has_role(),
             is_server: network.keeper().is_some(),

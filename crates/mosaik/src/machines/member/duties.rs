@@ -6,14 +6,14 @@ use {
         adapter::{ReplicaAnswer, ReplicaQuery},
         host::Host,
     },
-    core::time::Duration,
+    core::{pin::pin, time::Duration},
     futures::future::join_all,
     mosaik_groups::{Consistency, Groups, sweep::Scope},
     mosaik_machines::{Timers, View},
     mosaik_node::cluster::Keeper,
     mosaik_peers::util::inspection::problem_kind,
     std::sync::Weak,
-    tokio::time::{Instant, sleep},
+    tokio::time::{Instant, sleep, timeout},
 };
 
 /// How often a busy replica is polled for entries to propose, and a failed proposal is retried.
@@ -87,12 +87,7 @@ pub(super) async fn compact(host: Host, groups: Groups) {
             return;
         };
         // Stop compacting if the replica stops serving, because it must then keep its log.
-        let interrupted = async {
-            status
-                .wait_for(|status| status.serving().is_err())
-                .await
-                .is_ok()
-        };
+        let interrupted = host.wait_for(|status| status.serving().is_err());
         tokio::select! {
             () = group.compact() => done = compactions,
             _ = interrupted => {}
@@ -103,23 +98,9 @@ pub(super) async fn compact(host: Host, groups: Groups) {
 /// Reports a problem while the members' digests differ and no majority agrees.
 #[mosaik_macros::precompiled]
 pub(super) async fn report_disputes(host: Host) {
-    let mut status = host.status.clone();
-    while status
-        .wait_for(|status| status.disputed.is_some())
-        .await
-        .is_ok()
-    {
-        let settled = async {
-            status
-                .wait_for(|status| status.disputed.is_none())
-                .await
-                .is_ok()
-        };
-        let mut settled = core::pin::pin!(settled);
-        if tokio::time::timeout(DISPUTE_REPORT_DELAY, &mut settled)
-            .await
-            .is_ok()
-        {
+    while host.wait_for(|status| status.disputed.is_some()).await {
+        let mut settled = pin!(host.wait_for(|status| status.disputed.is_none()));
+        if timeout(DISPUTE_REPORT_DELAY, &mut settled).await.is_ok() {
             continue;
         }
         host.raise(

@@ -177,11 +177,10 @@ fn update_problem(
 /// Reports the shard's stopped pairs, and the receivers that confirm nothing.
 #[mosaik_macros::precompiled]
 pub(super) async fn report(host: Host) {
-    let mut status = host.status.clone();
     // For each receiver with unconfirmed messages, its last confirmation and the time since then.
     let mut waiting = BTreeMap::<u32, (Link, Instant)>::new();
     loop {
-        let (pairs, now) = (status.borrow().pairs.clone(), Instant::now());
+        let (pairs, now) = (host.status.borrow().pairs.clone(), Instant::now());
         let unconfirmed = pairs.iter().filter(|(_, pair)| pair.unconfirmed() > 0);
         waiting = unconfirmed
             .map(|(to, pair)| {
@@ -214,12 +213,7 @@ pub(super) async fn report(host: Host) {
             },
             "Restore all shards from one backup, or run `mosaik machine accept-loss`, and correct the state with commands of your own.",
         );
-        if waiting.is_empty()
-            && status
-                .wait_for(|status| status.pairs != pairs)
-                .await
-                .is_err()
-        {
+        if waiting.is_empty() && !host.wait_for(|status| status.pairs != pairs).await {
             return;
         }
         sleep(CHECK_INTERVAL).await;

@@ -5,11 +5,7 @@
 //! A leader that was paused then fails, instead of appending old outputs.
 
 use {
-    super::{
-        adapter::{ReplicaAnswer, ReplicaQuery},
-        host::Host,
-        leading::Task,
-    },
+    super::{host::Host, leading::Task},
     crate::machines::{Types, raw::Raw, wire::LINK_HEADER},
     core::time::Duration,
     mosaik_groups::Consistency,
@@ -90,10 +86,8 @@ async fn publish(
         if waiting.await.is_err() {
             return Ok(());
         }
-        let found = host.ask(ReplicaQuery::Outputs(sent), consistency).await;
-        let ReplicaAnswer::Page(page) = found.map_err(|why| why.to_string())? else {
-            unreachable!("outputs come in a page");
-        };
+        let found = host.page(sent, consistency).await;
+        let page = found.map_err(|why| why.to_string())?;
         consistency = Consistency::Weak;
         let Some(types) = page.types.first() else {
             continue;

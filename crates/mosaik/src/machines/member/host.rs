@@ -7,7 +7,7 @@ use {
     core::sync::atomic::AtomicU64,
     futures::FutureExt,
     mosaik_groups::{CommandError, Consistency, Group, QueryError},
-    mosaik_machines::{Boxed, Encoded, Entry, Reply, Shard, Status},
+    mosaik_machines::{Boxed, Encoded, Entry, Page, Reply, Shard, Status},
     mosaik_peers::util::{
         inspection::{node, report::Problem},
         report,
@@ -76,6 +76,13 @@ impl Host {
         Ok(types)
     }
 
+    /// Waits until the status meets `condition`. Returns `false` if the status will never change
+    /// again.
+    pub(super) async fn wait_for(&self, condition: impl FnMut(&Status) -> bool) -> bool {
+        let mut status = self.status.clone();
+        status.wait_for(condition).await.is_ok()
+    }
+
     pub(super) fn ask(
         &self,
         question: ReplicaQuery,
@@ -120,6 +127,14 @@ impl Host {
         match self.ask(ReplicaQuery::Query(query), consistency).await? {
             ReplicaAnswer::Answer(answer) => Ok(answer),
             _ => unreachable!("a query gets an answer"),
+        }
+    }
+
+    /// Returns the outputs after the first `count`.
+    pub(super) async fn page(&self, count: u64, consistency: Consistency) -> Result<Page, Error> {
+        match self.ask(ReplicaQuery::Outputs(count), consistency).await? {
+            ReplicaAnswer::Page(page) => Ok(page),
+            _ => unreachable!("outputs come in a page"),
         }
     }
 

@@ -77,14 +77,7 @@ impl Host {
             known,
             is_strong,
         } = glance;
-        let mut status = self.status.clone();
-        let changed = async {
-            drop(
-                status
-                    .wait_for(|status| Some(status.pair(from)) != known)
-                    .await,
-            );
-        };
+        let changed = self.wait_for(|status| Some(status.pair(from)) != known);
         tokio::select! {
             _ = timeout(POLL_TIMEOUT, changed) => {}
             () = self.group.when().offline() => {}

@@ -27,7 +27,7 @@ use {
             positional::{self, Received},
         },
     },
-    mosaik_peers::{tickets::Policy, util::PeerId},
+    mosaik_peers::util::PeerId,
     mosaik_state::cluster::{MachineDescription, grants::Target},
     mosaik_topics::Topic,
     parking_lot::Mutex,
@@ -97,12 +97,7 @@ impl Running {
             functions: network.functions().clone(),
             keeper: keeper.map(Arc::downgrade),
             target: Target::machine(name),
-            clients: Policy::new(
-                network.network_id(),
-                "a machine's clients",
-                |_| true,
-                &config.validators,
-            ),
+            clients: config.policy(network, "a machine's clients"),
         });
         serving.get_or_init(|| Arc::downgrade(&service));
         let running = Self {
@@ -206,10 +201,8 @@ impl Running {
     #[mosaik_macros::precompiled]
     pub(super) async fn online(&self) -> Result<(), Halted> {
         let serving = self.service.hosts.iter().map(async |host| {
-            let mut status = host.status.clone();
             let online = async {
-                let serving = status.wait_for(|status| status.serving().is_ok());
-                if serving.await.is_err() {
+                if !host.wait_for(|status| status.serving().is_ok()).await {
                     core::future::pending::<()>().await;
                 }
                 host.group.when().online().await;

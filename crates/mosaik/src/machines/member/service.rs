@@ -406,26 +406,14 @@ impl Service {
     }
 
     async fn outputs(&self, host: &Host, count: u64) -> Result<Answer, Error> {
-        let mut status = host.status.clone();
-        let changed = async {
-            status
-                .wait_for(|status| status.outputs != count)
-                .await
-                .is_ok()
-        };
+        let changed = host.wait_for(|status| status.outputs != count);
         tokio::select! {
             _ = timeout(POLL, changed) => {}
             () = self.functions.closing() => {}
         }
         // Use a strong read. A lagging replica would mistake the reader's position for one from
         // another history.
-        match host
-            .ask(ReplicaQuery::Outputs(count), Consistency::Strong)
-            .await?
-        {
-            ReplicaAnswer::Page(page) => Ok(Answer::Page(page)),
-            _ => unreachable!("outputs come in a page"),
-        }
+        Ok(Answer::Page(host.page(count, Consistency::Strong).await?))
     }
 
     async fn activate(host: &Host, version: u32) -> Result<(), Error> {
