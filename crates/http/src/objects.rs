@@ -60,8 +60,8 @@ pub(crate) fn cluster(context: &Context) -> Cluster {
 }
 
 /// Picks the object that programs use among those with one name and kind.
-pub(crate) fn pick<'o>(all: &[&'o Object]) -> Result<Option<&'o Object>, Problem> {
-    let first = |state| all.iter().copied().find(|it| it.state == state);
+pub(crate) fn pick(all: &[Object]) -> Result<Option<&Object>, Problem> {
+    let first = |state| all.iter().find(|it| it.state == state);
     if let Some(it) = first(ObjectState::Split) {
         return Err(Kind::Conflict.because(format_args!(
             "{it} is split between several types; see `mosaik ls`"
@@ -90,8 +90,8 @@ pub(crate) fn pick<'o>(all: &[&'o Object]) -> Result<Option<&'o Object>, Problem
     let is_untyped = |object: &Object| {
         object.rules.is_empty() && untyped(&object.kind).types() == object.type_name
     };
-    match all.iter().copied().filter(|it| !is_untyped(it)).collect::<Vec<_>>()[..] {
-        [] => Ok(all.first().copied()),
+    match all.iter().filter(|it| !is_untyped(it)).collect::<Vec<_>>()[..] {
+        [] => Ok(all.first()),
         [typed] => Ok(Some(typed)),
         [it, ..] => Err(Kind::Conflict.because(format_args!(
             "programs have opened {it} with several types, and none has written yet; see `mosaik ls`"
@@ -175,7 +175,7 @@ pub(crate) async fn choose(
         }
         listing => listing?.objects,
     };
-    match pick(&Vec::from_iter(&listed))? {
+    match pick(&listed)? {
         // Any open handle registers its map, even after a restore has lost the content.
         Some(object) if kind == "map" && !creates && object.state == ObjectState::Unused => {
             Err(Kind::NotFound.because(format_args!("{object} has never been written, or a restore has lost it")))

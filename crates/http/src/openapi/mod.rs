@@ -68,7 +68,7 @@ fn root(kind: &str) -> Option<&'static str> {
 
 /// Describes the one in use among objects with one name and kind.
 async fn stored(context: &Context, namesakes: &[Object]) -> Result<Described, Problem> {
-    let object = objects::pick(&Vec::from_iter(namesakes))?.expect("a chunk is not empty");
+    let object = objects::pick(namesakes)?.expect("a chunk is not empty");
     let name = object.name.as_str();
     let shapes = match object.kind.as_str() {
         "map" => {
@@ -205,30 +205,26 @@ impl Described {
             Node::Number(kind) => schemas::integer(kind),
             _ => None,
         };
-        let (any, key) = (Types::default(), schema(&self.key, Side::Request, "Key"));
-        let as_text = Some(key.clone()).filter(|it| it["type"] == "string");
+        let key = schema(&self.key, Side::Request, "Key");
+        let has_integer_keys = self.key.as_deref().and_then(integer).is_some();
+        let priority = self.priority.as_ref().and_then(integer);
+        let any_priority = json!({ "type": "integer", "minimum": i64::MIN, "maximum": i64::MAX });
         let stored = if self.value.as_deref().is_some_and(schemas::has_sides) {
             "StoredValue"
         } else {
             "Value"
         };
         Types {
-            key_text: self
-                .key
-                .as_deref()
-                .and_then(integer)
-                .map(|_| key.clone())
-                .or(as_text)
-                .unwrap_or(any.key_text),
+            key_text: if has_integer_keys || key["type"] == "string" {
+                key.clone()
+            } else {
+                json!({ "type": "string" })
+            },
             has_text_keys: self
                 .key
                 .as_ref()
                 .is_some_and(|it| it.nodes()[0] == Node::Text),
-            priority: self
-                .priority
-                .as_ref()
-                .and_then(integer)
-                .unwrap_or(any.priority),
+            priority: priority.unwrap_or(any_priority),
             key,
             value: schema(&self.value, Side::Request, "Value"),
             stored: schema(&self.value, Side::Response, stored),
@@ -250,9 +246,11 @@ impl Described {
 fn build(objects: &[Described], needs_tokens: bool) -> Value {
     let ((mut components, responses), mut paths, mut taken) =
         (operations::common(), json!({}), BTreeSet::new());
+    let mut any = Described::default().types("", &mut components);
+    any.has_text_keys = true;
     for route in ROUTES {
         for path in route.query_path.into_iter().chain([route.path]) {
-            let operation = Types::default().operation(route, path, "", &mut components);
+            let operation = any.operation(route, path, "", &mut components);
             paths[path][route.method.as_str().to_ascii_lowercase()] = operation;
         }
     }

@@ -27,23 +27,6 @@ pub(super) struct Types {
     pub(super) query: Value,
 }
 
-impl Default for Types {
-    fn default() -> Self {
-        Self {
-            key: json!({}),
-            key_text: json!({ "type": "string" }),
-            has_text_keys: true,
-            priority: json!({ "type": "integer", "minimum": i64::MIN, "maximum": i64::MAX }),
-            value: json!({}),
-            stored: json!({}),
-            answer: json!({}),
-            error: json!({}),
-            outcome: json!({}),
-            query: json!({}),
-        }
-    }
-}
-
 /// Returns the schema of an object. Names that end in `?` are optional.
 fn record<'n>(members: impl IntoIterator<Item = (&'n str, Value)>) -> Value {
     let (mut properties, mut required) = (Map::new(), Vec::new());

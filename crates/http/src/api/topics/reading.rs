@@ -18,8 +18,8 @@ use {
         stream::{self, BoxStream},
     },
     mosaik::{
-        dynamic::{Shape, Value},
-        topics::{Error, Item, Reader, Start},
+        dynamic::Value,
+        topics::{Error, Reader, Start},
     },
     parking_lot::Mutex,
     std::{sync::Arc, time::SystemTime},
@@ -39,34 +39,21 @@ enum Beginning {
 }
 
 /// What a reader finds next.
-enum Step {
-    Item(Item<Value>, Vec<Arc<Shape>>),
-    /// How many items were missed, unless the topic has been restored or replaced.
-    Gap(Option<u64>),
-    Unreadable(u64, String),
+struct Step {
+    /// The name of the event.
+    name: &'static str,
+    data: Value,
+    /// The position after the step.
+    next: Position,
 }
 
-impl Step {
-    /// Returns the name and data of the event. `next` is the position after the step.
-    fn describe(self, next: Position) -> (&'static str, Value) {
-        match self {
-            Self::Item(item, shapes) => ("item", object(members(item, &shapes))),
-            Self::Gap(missed) => (
-                "gap",
-                object([
-                    ("missed", missed.map_or(Value::Unit, number)),
-                    ("next_offset", number(next.at)),
-                ]),
-            ),
-            Self::Unreadable(offset, reason) => (
-                "unreadable",
-                object([("offset", number(offset)), ("reason", text(reason))]),
-            ),
-        }
-    }
+/// Describes a gap. `missed` counts its items, unless the topic has been restored or replaced.
+fn gap(missed: Option<u64>, next: Position) -> (&'static str, Value) {
+    let missed = ("missed", missed.map_or(Value::Unit, number));
+    ("gap", object([missed, ("next_offset", number(next.at))]))
 }
 
-type Steps = BoxStream<'static, Result<(Step, Position), Problem>>;
+type Steps = BoxStream<'static, Result<Step, Problem>>;
 
 struct Reading {
     name: String,
@@ -145,13 +132,14 @@ impl Reading {
         until_end: bool,
     ) -> Result<(Steps, u64), Problem> {
         let finder = self.finder(context).await?;
-        let (mut found, mut gap) = (finder.locate(Start::Now).await?, None);
+        let (mut found, mut restored) = (finder.locate(Start::Now).await?, None);
         if found.history != next.history {
             // The topic has gone back, and may have used the offsets again for later items.
             let later = SystemTime::UNIX_EPOCH + Duration::from_millis(next.time + 1);
             found = finder.locate(Start::Time(later)).await?;
             (next.history, next.at) = (found.history, next.at.min(found.offset));
-            gap = Some(Ok((Step::Gap(None), next)));
+            let (name, data) = gap(None, next);
+            restored = Some(Ok(Step { name, data, next }));
         }
         let mut reader = topic(context, &self.name)?.reader(Start::Offset(next.at));
         if !self.key.is_empty() {
@@ -165,28 +153,29 @@ impl Reading {
             return Err(Kind::Unavailable.because("the topic is being restored or replaced"));
         }
         let steps = stream::try_unfold((reader, next), |(mut reader, mut next)| async move {
-            let step = match reader.next().await {
+            let (name, data) = match reader.next().await {
                 Ok(None) => return Ok(None),
                 Ok(Some(item)) => {
                     (next.at, next.time) = (item.offset() + 1, unix_ms(item.time()));
-                    Step::Item(item, reader.shapes())
+                    ("item", object(members(item, &reader.shapes())))
                 }
                 Err(Error::Gap { missed, first, .. }) => {
                     next.at = first;
                     if missed == 0 {
                         next.history = reader.history();
                     }
-                    Step::Gap((missed > 0).then_some(missed))
+                    gap((missed > 0).then_some(missed), next)
                 }
                 Err(Error::Unreadable { offset, reason, .. }) => {
                     next.at = offset + 1;
-                    Step::Unreadable(offset, reason)
+                    let data = object([("offset", number(offset)), ("reason", text(reason))]);
+                    ("unreadable", data)
                 }
                 Err(error) => return Err(error.into()),
             };
-            Ok(Some(((step, next), (reader, next))))
+            Ok(Some((Step { name, data, next }, (reader, next))))
         });
-        Ok((stream::iter(gap).chain(steps).boxed(), found.end))
+        Ok((stream::iter(restored).chain(steps).boxed(), found.end))
     }
 }
 
@@ -220,14 +209,8 @@ impl Source for Reading {
     fn open<'a>(&'a self, context: &'a Context, from: Option<Position>) -> Opening<'a> {
         Box::pin(async move {
             let from = from.expect("a topic's readers always have a position");
-            let events = self
-                .steps(context, from, false)
-                .await?
-                .0
-                .map_ok(|(step, next)| {
-                    let (name, data) = step.describe(next);
-                    Event::at(next, name, data)
-                });
+            let (steps, _) = self.steps(context, from, false).await?;
+            let events = steps.map_ok(|step| Event::at(step.next, step.name, step.data));
             Ok(stream::iter([Ok(Event::quiet())]).chain(events).boxed())
         })
     }
@@ -243,28 +226,24 @@ pub(crate) async fn list(request: &Request) -> Result<Reply, Problem> {
     let limit = request.params.integer(&LIMIT).unwrap_or(DEFAULT_PAGE) as usize;
     let mut next = reading.position(context).await?;
     let (mut steps, end) = Box::pin(reading.steps(context, next, true)).await?;
-    let (mut items, mut bytes, mut notice, mut is_last) = (Vec::new(), 0, None, false);
+    let (mut items, mut bytes, mut notice) = (Vec::new(), 0, None);
     while items.len() < limit && bytes < PAGE_BYTES {
-        let Some((step, after)) = steps.try_next().await? else {
-            (next.at, is_last) = (next.at.max(end), true);
+        let Some(step) = steps.try_next().await? else {
+            next.at = next.at.max(end);
             break;
         };
-        match step.describe(after) {
-            ("item", item) => {
-                items.push(json::write(item));
+        match step.name {
+            "item" => {
+                items.push(json::write(step.data));
                 bytes += items[items.len() - 1].len();
             }
             // Anything else begins a page, so that its place among the items is clear.
             _ if !items.is_empty() || notice.is_some() => break,
-            (name, data) => notice = Some(format!(r#""{name}":{},"#, json::write(data))),
+            name => notice = Some(format!(r#""{name}":{},"#, json::write(step.data))),
         }
-        next = after;
+        next = step.next;
     }
-    let (notice, items, is_last) = (
-        notice.unwrap_or_default(),
-        items.join(","),
-        is_last || next.at >= end,
-    );
+    let (notice, items, is_last) = (notice.unwrap_or_default(), items.join(","), next.at >= end);
     Ok(Reply::Json(format!(
         r#"{{{notice}"items":[{items}],"next":"{next}","is_last":{is_last}}}"#
     )))
