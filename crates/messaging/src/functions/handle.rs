@@ -140,7 +140,7 @@ impl Functions {
     pub(super) fn variants(&self, base_id: &FunctionId) -> Variants {
         let handlers = self.0.handlers.read();
         let same = handlers.values().filter(|one| one.base_id == *base_id);
-        Variants::new(same.map(|one| (*one.id(), one.requirements.clone())))
+        Variants::new(same.map(|one| (one.id, one.requirements.clone())))
     }
 
     /// Adds the handlers to a report. Callers report through the node's probes.
@@ -164,14 +164,14 @@ impl Functions {
         if self.0.shutdown.has_begun() {
             return Ok(());
         }
-        if handlers.contains_key(serving.id()) {
+        if handlers.contains_key(&serving.id) {
             self.0.meter.handlers.decrement(1.0);
             return Err(BuilderError::AlreadyExists);
         }
-        handlers.insert(*serving.id(), Arc::clone(serving));
+        handlers.insert(serving.id, Arc::clone(serving));
         // Hold the lock while advertising, so that discovery sees concurrent registrations and
         // removals in the order in which they happened.
-        let id = *serving.id();
+        let id = serving.id;
         self.0
             .discovery
             .update_local(|entry| entry.add_functions(id));
@@ -182,7 +182,7 @@ impl Functions {
     /// Unregisters a handler and stops advertising it. Running calls continue.
     pub(super) fn withdraw(&self, serving: &Arc<Serving>) {
         let mut handlers = self.0.handlers.write();
-        let id = *serving.id();
+        let id = serving.id;
         serving.shutdown.begin();
         let is_served = handlers.get(&id);
         if is_served.is_some_and(|served| Arc::ptr_eq(served, serving)) {

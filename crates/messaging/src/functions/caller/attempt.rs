@@ -286,9 +286,7 @@ impl Pool {
             Err(error) => Ended::Unknown(LinkError::Lost(error.to_string().into())),
         }
     }
-}
 
-impl Pool {
     /// Keeps a sub-stream for the next call.
     fn keep(&self, slot: &Slot, substream: RequestStream) {
         let is_current = self.settings.functions.0.links.is_current(&substream);

@@ -234,7 +234,7 @@ impl Pool {
         progress: &mut Progress,
         is_sent: &AtomicBool,
     ) -> Result<Answered, Failure> {
-        if self.is_idempotent() && !encoded_call.many {
+        if self.settings.config.idempotent && !encoded_call.many {
             return self
                 .settle_idempotent(encoded_call, progress, is_sent)
                 .await;
@@ -366,10 +366,6 @@ impl Pool {
             Err(_) if is_sent.into_inner() => Err(Failure::Timeout),
             Err(_) => Err(Failure::Transport(LinkError::Timeout)),
         }
-    }
-
-    const fn is_idempotent(&self) -> bool {
-        self.settings.config.idempotent
     }
 
     /// Waits for an available handler. Fails if no handler is worth retrying.

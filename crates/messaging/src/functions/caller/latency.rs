@@ -1,6 +1,9 @@
 //! [`Latencies`]: recent call latencies, which decide when a slow call is also sent elsewhere.
 
-use {core::time::Duration, parking_lot::Mutex};
+use {
+    core::time::Duration, mosaik_peers::util::push_bounded, parking_lot::Mutex,
+    std::collections::VecDeque,
+};
 
 const MAX_SAMPLES: usize = 256;
 /// Percentiles are recomputed each time that this many new samples have been recorded.
@@ -12,8 +15,7 @@ pub(super) struct Latencies(Mutex<Latest>);
 
 #[derive(Default)]
 struct Latest {
-    took_us: Vec<u32>,
-    next: usize,
+    took_us: VecDeque<u32>,
     since: usize,
     sorted: Vec<u32>,
 }
@@ -22,19 +24,12 @@ impl Latencies {
     pub(super) fn add(&self, took: Duration) {
         let took_us = u32::try_from(took.as_micros()).unwrap_or(u32::MAX);
         let mut latest = self.0.lock();
-        let next = latest.next;
-        if latest.took_us.len() < MAX_SAMPLES {
-            latest.took_us.push(took_us);
-        } else {
-            latest.took_us[next] = took_us;
-        }
-        latest.next = (next + 1) % MAX_SAMPLES;
+        push_bounded(&mut latest.took_us, took_us, MAX_SAMPLES);
         latest.since += 1;
         if latest.since >= SORT_INTERVAL {
             latest.since = 0;
-            let mut sorted = latest.took_us.clone();
-            sorted.sort_unstable();
-            latest.sorted = sorted;
+            latest.sorted = latest.took_us.iter().copied().collect();
+            latest.sorted.sort_unstable();
         }
     }
 

@@ -179,11 +179,7 @@ impl Record {
     pub(super) fn release_idle(&self, timeout: Duration) -> bool {
         let mut state = self.0.lock();
         let old = |(since, _): &(Instant, RequestStream)| since.elapsed() >= timeout;
-        let count = state
-            .idle_streams
-            .iter()
-            .take_while(|substream| old(substream))
-            .count();
+        let count = state.idle_streams.partition_point(old);
         let gone: Vec<_> = state.idle_streams.drain(..count).collect();
         let has_more = !state.idle_streams.is_empty();
         // Unlock first, because closing a sub-stream takes iroh's locks.

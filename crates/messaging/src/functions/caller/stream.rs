@@ -13,7 +13,6 @@ use {
         wire::{Frame, FrameError, Frames},
     },
     core::{
-        marker::PhantomData,
         pin::Pin,
         task::{Context, Poll},
         time::Duration,
@@ -42,7 +41,6 @@ use {
 /// `next` is cancel safe: a cancelled call has taken nothing from the stream.
 pub struct Answers<Res: Datum, E: Datum = ()> {
     answers: SyncWrapper<BoxStream<'static, Result<Res, CallError<E>>>>,
-    types: PhantomData<fn() -> Result<Res, E>>,
 }
 
 /// The encoded responses of a streaming call that a handler has accepted.
@@ -95,7 +93,6 @@ impl<Res: Datum, E: Datum> Answers<Res, E> {
         });
         Self {
             answers: SyncWrapper::new(answers.boxed()),
-            types: PhantomData,
         }
     }
 }

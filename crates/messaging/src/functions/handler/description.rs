@@ -13,7 +13,7 @@ use {
     bytes::Bytes,
     mosaik_peers::{
         transport::{
-            close::{ProtocolViolation, Reason, UnknownPeer},
+            close::{ProtocolViolation, Reason},
             links::Incoming,
         },
         util::{FunctionId, PeerId},
@@ -75,16 +75,8 @@ pub(in crate::functions) async fn describe(
     let Some(serving) = functions.serving(function) else {
         return Ok(Bytes::new());
     };
-    let caller = if peer == functions.0.links.local_id() {
-        functions.entry(&peer)
-    } else {
-        functions.0.discovery.resolve(peer).await
-    };
-    let node = caller.ok_or(UnknownPeer::REASON)?;
-    let caller = match guest {
-        Some(proof) => server::Caller::new(peer, *function).guest(functions, &node, proof)?,
-        None => node,
-    };
+    let mut node = server::Caller::new(peer, *function);
+    let caller = node.identify(functions, guest).await?;
     server::allow(functions, &serving, &caller).await?;
     Ok(encode(&serving, guest.is_some()))
 }

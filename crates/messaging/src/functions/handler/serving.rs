@@ -55,7 +55,7 @@ pub(super) type Serve =
 
 /// The handler state shared by its calls.
 pub(in crate::functions) struct Serving {
-    pub(super) id: FunctionId,
+    pub(in crate::functions) id: FunctionId,
     /// The function's id without validators.
     pub(in crate::functions) base_id: FunctionId,
     pub(in crate::functions) requirements: Requirements,
@@ -79,10 +79,6 @@ pub(in crate::functions) struct Serving {
 pub(super) struct CallPermit(pub(super) Arc<Serving>);
 
 impl Serving {
-    pub(in crate::functions) const fn id(&self) -> &FunctionId {
-        &self.id
-    }
-
     pub(in crate::functions) fn report(&self) -> HandlerReport {
         let errors = self.stats.failed() as u64;
         report!(HandlerReport {

@@ -43,7 +43,7 @@ impl Caller {
         }
     }
 
-    pub(super) async fn resolve(&mut self, functions: &Functions) -> Result<PeerInfo, Reason> {
+    async fn resolve(&mut self, functions: &Functions) -> Result<PeerInfo, Reason> {
         if self.peer == functions.0.links.local_id() {
             // Not cached, so that a call sees a ticket that the program has just added or removed.
             return functions.entry(&self.peer).ok_or(UnknownPeer::REASON);
@@ -59,13 +59,17 @@ impl Caller {
         Ok(known)
     }
 
-    /// Returns the guest for which this node acts, with the node's round-trip time.
-    pub(in crate::functions::handler) fn guest(
+    /// Returns this node or, given a `proof`, the guest for which the node acts, with the node's
+    /// round-trip time.
+    pub(in crate::functions::handler) async fn identify(
         &mut self,
         functions: &Functions,
-        node: &PeerInfo,
-        proof: &Bytes,
+        proof: Option<&Bytes>,
     ) -> Result<PeerInfo, Reason> {
+        let node = self.resolve(functions).await?;
+        let Some(proof) = proof else {
+            return Ok(node);
+        };
         let guest = match self.guest.take() {
             Some((known, guest)) if known == proof => guest,
             _ => guest::verify(proof, functions.0.links.network_id(), &self.peer)
@@ -103,11 +107,7 @@ pub(super) async fn admit(
     if ask.request_bytes as usize > limits.frame_bytes {
         return Err(RequestTooLarge::REASON);
     }
-    let node = caller.resolve(functions).await?;
-    let caller = match &ask.guest {
-        Some(proof) => caller.guest(functions, &node, proof)?,
-        None => node,
-    };
+    let caller = caller.identify(functions, ask.guest.as_ref()).await?;
     allow(functions, &serving, &caller).await?;
     let reading = reading(functions, &serving, peer, &ask)?;
     let record = |cause, why: &str| functions.refused(&serving.subject, &peer, cause, why);
