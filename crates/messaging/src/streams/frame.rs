@@ -172,18 +172,15 @@ fn parse_control(bytes: &[u8], at: usize) -> Result<Parsed<'_>, FrameError> {
     let Some(kind) = bytes.get(at).copied() else {
         return Ok(Parsed::Incomplete(at + 2));
     };
-    if !matches!(kind, MISSED | END) {
-        return Err(FrameError::Control(kind));
-    }
+    let control = match kind {
+        MISSED => Control::Missed,
+        END => Control::End,
+        _ => return Err(FrameError::Control(kind)),
+    };
     let Some((value, len)) = varint(&bytes[at + 1..])? else {
         return Ok(Parsed::Incomplete(bytes.len() + 1));
     };
-    let control = if kind == MISSED {
-        Control::Missed(value)
-    } else {
-        Control::End(value)
-    };
-    Ok(Parsed::Frame(Frame::Control(control), at + 1 + len))
+    Ok(Parsed::Frame(Frame::Control(control(value)), at + 1 + len))
 }
 
 #[cfg(test)]

@@ -32,11 +32,8 @@ impl RetryDelays {
     /// Returns the next retry delay, repeating the longest one once the backoff has run out. If the
     /// producer is at capacity (`full`), the delay is at most `NO_CAPACITY_DELAY`.
     pub(super) fn next(&mut self, full: bool) -> Duration {
-        let wait = self.backoff.next_backoff();
-        if let Some(wait) = wait {
-            self.longest = self.longest.max(wait);
-        }
-        let wait = wait.unwrap_or(self.longest);
+        let wait = self.backoff.next_backoff().unwrap_or(self.longest);
+        self.longest = self.longest.max(wait);
         if full {
             wait.min(NO_CAPACITY_DELAY)
         } else {

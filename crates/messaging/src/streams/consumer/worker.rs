@@ -30,7 +30,7 @@ use {
                 self, DifferentType, GracefulShutdown, NoCapacity, NotAllowed, ProtocolViolation,
                 Reason, StreamNotFound, Success, TooManyConnections, UnexpectedClose, UnknownPeer,
             },
-            links::{LinkError, Protocol},
+            links::{LinkError, Opened, Protocol},
         },
         util::{
             PeerId,
@@ -408,10 +408,7 @@ impl<'s> Attempt<'s> {
         }
     }
 
-    async fn open(
-        &self,
-        resume: Option<Resume>,
-    ) -> Result<mosaik_peers::transport::links::Opened, LinkError> {
+    async fn open(&self, resume: Option<Resume>) -> Result<Opened, LinkError> {
         let mut nested = None;
         loop {
             let opened = self.send_handshake(resume, nested.clone()).await?;
@@ -429,7 +426,7 @@ impl<'s> Attempt<'s> {
         &self,
         resume: Option<Resume>,
         nested: Option<Arc<Shape>>,
-    ) -> Result<mosaik_peers::transport::links::Opened, LinkError> {
+    ) -> Result<Opened, LinkError> {
         let config = &self.shared.config;
         let links = &self.shared.streams.0.links;
         let criteria = config.criteria.to_wire();

@@ -81,10 +81,8 @@ impl Absences {
     }
 
     fn forget(&mut self, now: Instant) {
-        let is_over = |one: &Absent| now.duration_since(one.since) > MAX_ABSENCE;
-        while self.0.front().is_some_and(is_over) {
-            self.0.pop_front();
-        }
+        let is_over = |one: &mut Absent| now.duration_since(one.since) > MAX_ABSENCE;
+        while self.0.pop_front_if(is_over).is_some() {}
     }
 
     /// Counts an item for each absent consumer whose filter matches it.

@@ -154,7 +154,6 @@ pub(super) struct Fanout {
     next_id: SubscriptionId,
     subscriptions: BTreeMap<SubscriptionId, Subscription>,
     unfiltered: usize,
-    filtered: usize,
     /// The number of writers that have registered a waker.
     parked: usize,
     /// Whether a sender found the queue full since the last check for slow consumers.
@@ -199,7 +198,7 @@ impl Fanout {
             && self
                 .capacity
                 .accepts_more(shared, self.ring_bytes + self.open.len())
-            && (self.filtered == 0
+            && (self.unfiltered == self.subscriptions.len()
                 || self.subscriptions.values().all(|one| {
                     one.is_worker || self.capacity.accepts_more(one.own.len(), one.own_bytes)
                 }))
@@ -302,11 +301,7 @@ impl Fanout {
         history: VecDeque<Bytes>,
     ) -> (SubscriptionId, Arc<WriterState>) {
         self.seal();
-        if is_filtered {
-            self.filtered += 1;
-        } else {
-            self.unfiltered += 1;
-        }
+        self.unfiltered += usize::from(!is_filtered);
         self.add(self.head, is_filtered, history)
     }
 
@@ -353,9 +348,7 @@ impl Fanout {
         let subscription = self.subscriptions.remove(&id)?;
         self.parked -= usize::from(subscription.waker.is_some());
         let offered = subscription.offered(self.head);
-        if subscription.is_filtered {
-            self.filtered -= 1;
-        } else {
+        if !subscription.is_filtered {
             self.unfiltered -= 1;
             self.release_range(subscription.cursor, self.head);
         }
@@ -395,23 +388,21 @@ impl Fanout {
 
     fn next_batch(&mut self, id: SubscriptionId, max_bytes: usize, out: &mut Vec<Bytes>) -> Batch {
         let mut batch = Batch::default();
-        {
-            let Some(subscription) = self.subscriptions.get(&id) else {
-                return batch;
-            };
-            batch.upto = subscription.cursor;
-            for frame in &subscription.own {
-                if batch.bytes >= max_bytes {
-                    return batch;
-                }
-                batch.bytes += frame.len();
-                batch.payload += frame.len() - frame::prefix_len(frame);
-                batch.own += 1;
-                out.push(frame.clone());
-            }
-            if subscription.is_filtered {
+        let Some(subscription) = self.subscriptions.get(&id) else {
+            return batch;
+        };
+        batch.upto = subscription.cursor;
+        for frame in &subscription.own {
+            if batch.bytes >= max_bytes {
                 return batch;
             }
+            batch.bytes += frame.len();
+            batch.payload += frame.len() - frame::prefix_len(frame);
+            batch.own += 1;
+            out.push(frame.clone());
+        }
+        if subscription.is_filtered {
+            return batch;
         }
         if self
             .ring

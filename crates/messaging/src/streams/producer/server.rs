@@ -24,7 +24,7 @@ use {
                 DifferentType, NoCapacity, NotAllowed, ProtocolViolation, Reason, StreamNotFound,
                 TooManyConnections, TooSlow, UnknownPeer,
             },
-            links::{Incoming, LinkUse, RecvStream, SendStream},
+            links::Incoming,
         },
         util::inspection::Cause,
     },
@@ -229,8 +229,6 @@ async fn serve(streams: &Streams, incoming: Incoming, admitted: Admitted) {
             return incoming.refuse(reason).await;
         }
     };
-    // Default to `Lost` in case shutdown cancels this task.
-    subscription.ended = Ended::Lost;
     let mut channel = None;
     let ended =
         run_subscription(streams, incoming, admitted, &mut subscription, &mut channel).await;
@@ -333,23 +331,15 @@ async fn run_subscription(
     if known.is_some_and(|known| known.update_version() != admitted_by) {
         eviction::recheck(streams, &shared, subscription.id, &consumer);
     }
-    let substream = Substream { send, recv, link };
     let far = async {
         admission::too_far(&streams.0.discovery, &consumer).await;
         shared.disconnect(subscription.id, NotAllowed::REASON);
         pending::<Infallible>().await
     };
     tokio::select! {
-        ended = writer::run(subscription, &channel.stats, admission, substream, nested.as_deref()) => ended,
+        ended = writer::run(subscription, &channel.stats, admission, send, recv, link, nested.as_deref()) => ended,
         never = far => match never {},
     }
-}
-
-/// A subscription's sub-stream, and the guard that keeps its link open.
-pub(super) struct Substream {
-    pub(super) send: SendStream,
-    pub(super) recv: RecvStream,
-    pub(super) link: LinkUse,
 }
 
 struct Channel {

@@ -107,6 +107,7 @@ pub(in crate::streams) struct Shared {
 }
 
 /// The producer's mutable state. Never await or wake a `Waker` while holding its lock.
+#[derive(Default)]
 pub(super) struct State {
     pub(super) fanout: Fanout,
     online: bool,
@@ -149,10 +150,8 @@ impl SubscriptionInfo {
 }
 
 /// The most recent items, retained for consumers that subscribe later.
-struct History {
-    frames: VecDeque<Bytes>,
-    items: usize,
-}
+#[derive(Default)]
+struct History(VecDeque<Bytes>);
 
 pub(super) enum Pushed {
     /// The item was queued for at least one subscription.
@@ -184,17 +183,7 @@ impl Shared {
             state: Mutex::new(State {
                 fanout: Fanout::new(capacity, !config.disconnect_lagging),
                 online,
-                senders: Vec::new(),
-                blocked_since: None,
-                filtered: Vec::new(),
-                history: History {
-                    frames: VecDeque::new(),
-                    items: config.history,
-                },
-                absences: Absences::default(),
-                infos: HashMap::new(),
-                tally: Tally::default(),
-                pools: sharing::Pools::default(),
+                ..State::default()
             }),
             has_capacity: AtomicBool::new(false),
             since: Instant::now(),
@@ -369,7 +358,7 @@ impl Shared {
         }
         state.absences.push(item);
         if self.config.history > 0 {
-            state.history.push(frame.shared());
+            push_bounded(&mut state.history.0, frame.shared(), self.config.history);
         }
         state.fanout.push(frame, wake);
         let has_capacity = state.online && state.fanout.has_capacity();
@@ -514,14 +503,10 @@ impl State {
 }
 
 impl History {
-    fn push(&mut self, frame: Bytes) {
-        push_bounded(&mut self.frames, frame, self.items);
-    }
-
     /// Returns the last `count` items that match `selector`, oldest first.
     fn last(&self, count: u64, selector: &mut Selector, matches: &Matches) -> VecDeque<Bytes> {
         let mut last = VecDeque::new();
-        for frame in &self.frames {
+        for frame in &self.0 {
             if count > 0 && matches(selector, frame) {
                 if last.len() as u64 == count {
                     last.pop_front();

@@ -4,7 +4,6 @@ use {
     super::{
         absence::Missed,
         admission::Admission,
-        server::Substream,
         shared::{Next, STALL_TIMEOUT, Subscription},
     },
     crate::streams::{
@@ -19,7 +18,7 @@ use {
         close::{
             DifferentType, GracefulShutdown, NotAllowed, Reason, Success, TooSlow, UnexpectedClose,
         },
-        links::{LinkUse, SendStream},
+        links::{LinkUse, RecvStream, SendStream},
     },
     mosaik_primitives::shape::Shape,
     std::time::Instant,
@@ -53,14 +52,11 @@ pub(super) async fn run(
     subscription: &Subscription,
     stats: &Stats,
     mut admission: Admission,
-    substream: Substream,
+    mut send: SendStream,
+    mut recv: RecvStream,
+    link: LinkUse,
     nested: Option<&Shape>,
 ) -> Ended {
-    let Substream {
-        mut send,
-        mut recv,
-        link,
-    } = substream;
     let reported = Reported::default();
     let listening = async {
         let on_report = |items| {

@@ -38,14 +38,13 @@ impl<'b> FrameSource<'b> {
 
     /// Returns the frame as [`Bytes`], converting it on the first call.
     pub(in crate::streams::producer) fn shared(&mut self) -> Bytes {
-        if self.shared.is_none() {
-            let frame = if self.buffer.len() - self.start >= LARGE_FRAME_BYTES {
+        let frame = self.shared.get_or_insert_with(|| {
+            if self.buffer.len() - self.start >= LARGE_FRAME_BYTES {
                 self.buffer.split().freeze().slice(self.start..)
             } else {
                 Bytes::copy_from_slice(&self.buffer[self.start..])
-            };
-            self.shared = Some(frame);
-        }
-        self.shared.clone().unwrap_or_default()
+            }
+        });
+        frame.clone()
     }
 }

@@ -342,51 +342,44 @@ impl Shared {
         subscription: &mut Subscription,
         since: Since,
     ) {
-        self.change(
-            |State {
-                 fanout,
-                 pools,
-                 infos,
-                 ..
-             }| {
-                let Some((at, worker)) = pools.find(subscription.id) else {
-                    return;
-                };
-                let matches =
-                    |pool: &Pool, frame: &[u8]| (self.matches)(&mut pool.selector.clone(), frame);
-                if let Some((len, mut past)) = pools.0[at].past.take() {
-                    if since == Since::First && fanout.holds_first() {
-                        let mut selector = Selector::new(pools.0[at].selector.criteria().clone());
-                        past = fanout
-                            .first_items()
-                            .take(len as usize)
-                            .filter(|frame| (self.matches)(&mut selector, frame))
-                            .collect();
-                    } else if since == Since::First {
-                        subscription.missed = Missed::Uncounted;
-                        infos.insert(
-                            subscription.id,
-                            SubscriptionInfo::new(
-                                subscription.peer,
-                                Missed::Uncounted,
-                                Loss::default(),
-                            ),
-                        );
-                    }
-                    let older = &pools.0[pools.named(pools.0[at].name).start..at];
-                    past.retain(|frame| !older.iter().any(|pool| matches(pool, frame)));
-                    pools.0[at].prepend(past);
+        self.change(|state| {
+            let pools = &mut state.pools;
+            let Some((at, worker)) = pools.find(subscription.id) else {
+                return;
+            };
+            let matches =
+                |pool: &Pool, frame: &[u8]| (self.matches)(&mut pool.selector.clone(), frame);
+            if let Some((len, mut past)) = pools.0[at].past.take() {
+                if since == Since::First && state.fanout.holds_first() {
+                    let mut selector = Selector::new(pools.0[at].selector.criteria().clone());
+                    past = state
+                        .fanout
+                        .first_items()
+                        .take(len as usize)
+                        .filter(|frame| (self.matches)(&mut selector, frame))
+                        .collect();
+                } else if since == Since::First {
+                    subscription.missed = Missed::Uncounted;
+                    let info = SubscriptionInfo::new(
+                        subscription.peer,
+                        Missed::Uncounted,
+                        Loss::default(),
+                    );
+                    state.infos.insert(subscription.id, info);
                 }
-                pools.0[at].workers[worker].presence = Presence::Present;
-                for predecessor in pools.0[at]
-                    .workers
-                    .extract_if(.., |worker| worker.presence == Presence::Away)
-                {
-                    fanout.unsubscribe(predecessor.id);
-                    infos.remove(&predecessor.id);
-                }
-            },
-        );
+                let older = &pools.0[pools.named(pools.0[at].name).start..at];
+                past.retain(|frame| !older.iter().any(|pool| matches(pool, frame)));
+                pools.0[at].prepend(past);
+            }
+            pools.0[at].workers[worker].presence = Presence::Present;
+            for predecessor in pools.0[at]
+                .workers
+                .extract_if(.., |worker| worker.presence == Presence::Away)
+            {
+                state.fanout.unsubscribe(predecessor.id);
+                state.infos.remove(&predecessor.id);
+            }
+        });
     }
 
     /// Takes back the items of a worker that has gone. Returns whether its subscription is kept
@@ -412,39 +405,33 @@ impl Shared {
     /// Like `unsubscribe`, for a worker. If it was its pool's last worker, the pool's items go to
     /// the name's other pools. Items that none of those wants are lost.
     pub(super) fn remove_worker(&self, id: SubscriptionId, ended: Ended) {
-        let lost = self.change(
-            |State {
-                 fanout,
-                 pools,
-                 infos,
-                 tally,
-                 ..
-             }| {
-                let Some((at, worker)) = pools.find(id) else {
-                    return 0;
-                };
-                fanout.unsubscribe(id);
-                pools.0[at].recall(worker);
-                pools.0[at].workers.remove(worker);
-                let mut lost = 0;
-                if pools.0[at].workers.is_empty() {
-                    let pool = pools.0.remove(at);
-                    let others = pools.named(pool.name);
-                    for frame in pool.queue {
-                        lost += u64::from(!offer(
-                            &mut pools.0[others.clone()],
-                            |selector| (self.matches)(selector, &frame),
-                            || frame.clone(),
-                        ));
-                    }
+        let lost = self.change(|state| {
+            let pools = &mut state.pools;
+            let Some((at, worker)) = pools.find(id) else {
+                return 0;
+            };
+            state.fanout.unsubscribe(id);
+            pools.0[at].recall(worker);
+            pools.0[at].workers.remove(worker);
+            let mut lost = 0;
+            if pools.0[at].workers.is_empty() {
+                let pool = pools.0.remove(at);
+                let others = pools.named(pool.name);
+                for frame in pool.queue {
+                    lost += u64::from(!offer(
+                        &mut pools.0[others.clone()],
+                        |selector| (self.matches)(selector, &frame),
+                        || frame.clone(),
+                    ));
                 }
-                let loss = infos.remove(&id).map_or_default(|info| info.loss).and(lost);
-                if ended == Ended::Drained || !loss.is_nothing() {
-                    tally.ended(loss);
-                }
-                lost
-            },
-        );
+            }
+            let info = state.infos.remove(&id);
+            let loss = info.map_or_default(|info| info.loss).and(lost);
+            if ended == Ended::Drained || !loss.is_nothing() {
+                state.tally.ended(loss);
+            }
+            lost
+        });
         if lost > 0 {
             self.meter.dropped.increment(lost);
             warn!(stream = %self.subject.label(), items = lost, ?ended, "consumers that share the stream missed items");

@@ -37,6 +37,7 @@ pub(in crate::streams::producer) struct Subscription {
     pub(in crate::streams::producer) before: Option<u64>,
     /// Whether this continues an earlier subscription whose items were kept after a disconnect.
     pub(in crate::streams::producer) continues: bool,
+    /// Starts as `Lost`, in case shutdown cancels the task that serves the subscription.
     pub(in crate::streams::producer) ended: Ended,
 }
 
@@ -212,7 +213,7 @@ impl Shared {
         if fanout.begin_at_first(id, |framed| (self.matches)(selector, framed)) {
             return;
         }
-        subscription.missed = if is_filtered && before > 0 {
+        subscription.missed = if is_filtered {
             Missed::Uncounted
         } else {
             Missed::Counted(before)
