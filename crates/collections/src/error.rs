@@ -326,6 +326,7 @@ pub(super) enum WriteRejection {
     UnreadableByMember(String),
 }
 
+#[doc(hidden)]
 impl From<WriteRejection> for Error<()> {
     fn from(refusal: WriteRejection) -> Self {
         refusal.error(())

@@ -37,6 +37,7 @@ pub enum RelayTokenError {
     },
 }
 
+#[doc(hidden)]
 impl From<ShowError> for RelayTokenError {
     fn from(error: ShowError) -> Self {
         match error {

@@ -7,7 +7,7 @@ use {
     core::time::Duration,
     mosaik_collections::wire::is_proof,
     mosaik_messaging::functions::{Functions, caller::Builder, handler},
-    mosaik_node::cluster::positional::{Body, Message, Refused},
+    mosaik_node::cluster::positional::{self, Body, Message, Refused},
     mosaik_peers::{
         peer::PeerInfo,
         util::{GroupId, PeerId},
@@ -39,11 +39,7 @@ pub(super) fn caller<'f, Q: Body, A: Body, E: Body>(
     function: &str,
     timeout: Duration,
 ) -> Builder<'f, Message<Q>, Message<A>, Refused<E>> {
-    functions
-        .caller()
-        .with_function_id(function)
-        .with_call_timeout(timeout)
-        .online_when(|when| when.minimum_of(0))
+    positional::caller(functions, function).with_call_timeout(timeout)
 }
 
 /// Returns a builder for a handler of `function` that runs at most `max_calls` calls at once.

@@ -512,6 +512,7 @@ impl From<Error<()>> for Fault {
     }
 }
 
+#[doc(hidden)]
 impl From<Fault> for Error<()> {
     fn from(fault: Fault) -> Self {
         match fault {

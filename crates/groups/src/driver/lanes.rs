@@ -266,12 +266,13 @@ impl Driver {
             }
             Frame::Hello(hello) => {
                 let slot = self.by_id.get(&hello.group).copied();
-                match slot.map(|slot| self.member_at(slot)).transpose()?.flatten() {
-                    Some((member, io)) => member.on_hello(peer, &hello, io),
-                    None => {
-                        let code = reasons::GroupNotFound::REASON.code;
-                        self.io.peers.answer(peer, hello.refusal(code));
-                    }
+                if let Some(slot) = slot
+                    && let Some((member, io)) = self.member_at(slot)?
+                {
+                    member.on_hello(peer, &hello, io);
+                } else {
+                    let code = reasons::GroupNotFound::REASON.code;
+                    self.io.peers.answer(peer, hello.refusal(code));
                 }
             }
             Frame::Refused { group, nonce, code } => {

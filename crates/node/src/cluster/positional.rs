@@ -31,10 +31,10 @@ pub type Handler<Q, A, E = NoObject, const MAX_BYTES: usize = { usize::MAX }> =
 pub type Refused<E = NoObject> = Message<Refusal<E>>;
 
 /// Begins a caller that counts as online while no server offers the function.
-pub(super) fn caller<Q: Body, A: Body>(
+pub fn caller<Q: Body, A: Body, E: Body>(
     functions: &Functions,
     function: impl Into<FunctionId>,
-) -> Builder<'_, Message<Q>, Message<A>, Refused> {
+) -> Builder<'_, Message<Q>, Message<A>, Refused<E>> {
     let caller = functions.caller().with_function_id(function);
     caller.online_when(|when| when.minimum_of(0))
 }

@@ -227,6 +227,7 @@ impl Gate {
     }
 }
 
+#[doc(hidden)]
 impl TicketValidator for Gate {
     fn class(&self) -> Digest {
         Jwt::CLASS

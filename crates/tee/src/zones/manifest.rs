@@ -162,6 +162,7 @@ struct WrittenImage {
     rtmr3: Option<Measurement>,
 }
 
+#[doc(hidden)]
 impl TryFrom<WrittenImage> for Image {
     type Error = String;
 

@@ -63,7 +63,7 @@ pub(super) struct EncodedCall {
     pub(super) preference: Preference,
     /// Whether the call is streaming.
     pub(super) many: bool,
-    /// Whether this only asks a handler for its shapes. `request` is then the function's id.
+    /// Whether this only asks a handler for its shapes. `request` is then empty.
     pub(super) asks_shapes: bool,
 }
 

@@ -79,6 +79,7 @@ impl<E> CallError<E> {
     }
 }
 
+#[doc(hidden)]
 impl<E> From<Failure> for CallError<E> {
     fn from(failure: Failure) -> Self {
         match failure {
