@@ -8,6 +8,7 @@ use {
     mosaik_primitives::codec::{Versioned, deserialize, try_serialize},
 };
 
+/// Decodes the handshake of a lane.
 pub fn greeting(bytes: &[u8]) -> bool {
     Greeting::from_versioned(bytes, 64).is_ok()
 }
