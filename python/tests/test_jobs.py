@@ -170,3 +170,25 @@ def test_the_tool_tells_binary_keys_apart(world: World) -> None:
     assert [json.loads(it).get("key_hex") for it in lines] == ["fe", "ff", None]
     work = "topic work {n} t --group g --until-empty -- printenv MOSAIK_JOB_KEY_HEX"
     assert sorted(world.tool(work).finish()) == ["", "fe", "ff"]
+
+
+def test_a_restored_queue_does_not_look_drained(world: World) -> None:
+    server = world.server()
+    before = world.node(role="client")
+    for number in range(3):
+        before.queue("full", int).push(number)
+    before.queue("empty", int).push(0, key="k")
+    assert before.queue("empty", int).remove("k")
+    before.close()
+    world.tool("group backup data saved").finish()
+    server.kill()
+    server.wait()
+    world.tool("group restore saved restored --recover").finish()
+    world.tool("server {n} --role keeper:1 --data-dir restored")
+    after, values = world.node(role="client"), []
+    # Without jobs to wait for, the worker must not wait for a lease.
+    assert list(after.queue("empty", int).worker(until_idle=True, lease=10 * TIMEOUT)) == []
+    for job in after.queue("full", int).worker(until_idle=True, lease=5):
+        with job:
+            values.append(job.value)
+    assert values == [0, 1, 2]

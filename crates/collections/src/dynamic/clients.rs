@@ -454,6 +454,13 @@ impl DynamicQueueClient {
         lease.settle(action, &self.remote).await
     }
 
+    /// Returns whether the latest claim that found no job came during the wait after a recovery, in
+    /// which ready jobs are withheld.
+    #[doc(hidden)]
+    pub fn is_waiting_out(&self) -> bool {
+        self.remote.reader.recovery.is_waiting_out()
+    }
+
     /// Claims the free job with the lowest priority, if there is one.
     #[mosaik_macros::precompiled]
     pub async fn claim(

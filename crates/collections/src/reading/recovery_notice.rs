@@ -13,6 +13,11 @@ use {
 pub(crate) struct RecoveryNotice(AtomicBool);
 
 impl RecoveryNotice {
+    /// Returns what the latest call of [`Self::note`] has recorded.
+    pub(crate) fn is_waiting_out(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+
     /// Records whether a request has just been refused because a lost lease may still be running.
     pub(crate) fn note(&self, is_waiting_out: bool, collection: &GroupId, lease: Duration) {
         let was_waiting_out = self.0.swap(is_waiting_out, Ordering::Relaxed);

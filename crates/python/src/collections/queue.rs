@@ -288,6 +288,22 @@ impl PendingJobs {
     }
 }
 
+/// Claims a job, or returns `None` if no job is ready. Waits for the jobs that are withheld after a
+/// recovery, because a restored queue would otherwise look drained.
+async fn claim_unless_idle(
+    queue: &DynamicQueueClient,
+    lease: Duration,
+    policy: RetryPolicy,
+) -> Result<Option<DynamicClaim>> {
+    loop {
+        let claim = in_any_form(|| queue.claim(lease, policy)).await?;
+        if claim.is_some() || !queue.is_waiting_out() || queue.len().await? == 0 {
+            return Ok(claim);
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+}
+
 #[pyclass(frozen)]
 pub(crate) struct Claims {
     queue: Exclusive<Arc<Owned<DynamicQueueClient>>>,
@@ -310,7 +326,7 @@ impl Claims {
         let next = self.queue.turn(move |queue| {
             Box::pin(async move {
                 let claim = if until_idle {
-                    in_any_form(|| queue.claim(lease, policy)).await?
+                    claim_unless_idle(queue, lease, policy).await?
                 } else {
                     Some(in_any_form(|| queue.claim_next(lease, policy)).await?)
                 };
