@@ -88,7 +88,7 @@ impl Core {
         }
         let voters = membership.voters().len();
         let (refused, lost) = (self.lost_to(|of| !of.is_none()), self.lost_to(|_| true));
-        if lost > voters - membership.quorum() || refused > voters - self.min_voters() {
+        if lost + membership.quorum() > voters || refused + self.min_voters() > voters {
             self.forget_lineage(out);
         }
     }
