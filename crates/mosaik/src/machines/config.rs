@@ -23,10 +23,12 @@ pub struct Config {
     pub(super) validators: Vec<Arc<dyn TicketValidator>>,
     election_timeout: Option<Duration>,
     pub(super) overruled: Option<u64>,
+    /// The index of a shard, and the position of its command that an operator wants skipped.
+    pub(super) skipped: Vec<(u32, u64)>,
     shards: Option<u32>,
 }
 
-impl_debug! { Config { validators: .validators.len(), election_timeout, overruled, shards } }
+impl_debug! { Config { validators: .validators.len(), election_timeout, overruled, skipped, shards } }
 
 impl Config {
     /// Requires a ticket of the machine's clients and members. A client with this rule also checks
@@ -57,6 +59,18 @@ impl Config {
     /// does nothing if the member first differs at another index, or not at all.
     pub fn with_overruled_record(mut self, index: impl Into<Option<u64>>) -> Self {
         self.overruled = index.into();
+        self
+    }
+
+    /// Skips the command at `position` in the log of the shard with this index, which is 0 for a
+    /// machine without shards. `mosaik inspect` shows the position of a command that has paused a
+    /// shard, or that does not return.
+    ///
+    /// The member does not run the command, and proposes that no member does. **If the command is
+    /// a timer, a reply or from another shard, its effect is lost.** The member
+    /// [stops](super::Stopped::Paused) instead if other members have gone past the command.
+    pub fn with_skipped_command(mut self, shard: u32, position: u64) -> Self {
+        self.skipped.push((shard, position));
         self
     }
 
