@@ -4,7 +4,7 @@
 #![allow(missing_docs, reason = "these items are hidden")]
 
 use {
-    crate::{Delivery, Error, Link, Shard, Types},
+    crate::{Delivery, Error, Link, Shard, Skipped, Types, panics::Panic},
     bytes::Bytes,
     mosaik_primitives::Digest,
     mosaik_state::topics::Turn,
@@ -80,6 +80,56 @@ pub enum Entry {
     Submit(Batch),
     /// Like `Execute`. From the first such entry on, the ids of commands stay for a time.
     SubmitWhole(Batch),
+    /// Tells a voter's clock, and runs the timers that are due by the clocks of most `voters`.
+    Tick {
+        era: u64,
+        member: Digest,
+        clock_ms: u64,
+        voters: Vec<Digest>,
+    },
+    /// Lets timers and leaders' tasks run in this lineage, and notes whether there are such tasks.
+    Resume {
+        era: u64,
+        lineage: Digest,
+        has_tasks: bool,
+    },
+    /// Removes the outputs of this name up to `link`, which their topic has stored.
+    Published {
+        era: u64,
+        name: String,
+        link: Link,
+    },
+    /// Bars these members from serving until their next statements, so that a skip need not wait
+    /// for them.
+    Absent {
+        era: u64,
+        members: Vec<Digest>,
+    },
+    /// Says that a process has panicked at a command, and so has shown nobody an effect of it.
+    Panicked {
+        era: u64,
+        process: Process,
+        failure: Box<Failure>,
+    },
+    /// An operator's order to skip the command at a position.
+    Skip {
+        era: u64,
+        position: u64,
+    },
+}
+
+/// A member, and one of its processes.
+pub(crate) type Process = (Digest, u64);
+
+/// A command that has panicked.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Failure {
+    pub(crate) position: u64,
+    /// The processes that may serve at that command.
+    pub(crate) serving: Vec<Process>,
+    /// Whether somebody would learn of a skip.
+    pub(crate) has_caller: bool,
+    pub(crate) panic: Panic,
 }
 
 impl Entry {
@@ -128,15 +178,8 @@ pub struct Batch {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Origin {
-    Client {
-        turn: Turn,
-        sender: Option<String>,
-    },
-    Leader {
-        era: u64,
-    },
-    /// Only for the commands of an [`Entry::Exchange`].
-    Shard(u32),
+    Client { turn: Turn, sender: Option<String> },
+    Leader { era: u64 },
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -154,12 +197,15 @@ pub struct Encoded {
 }
 
 /// Why one command of a batch was not applied.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Refused {
     Omitted,
     OutboxFull,
     IdInUse,
     TooManyIds,
+    Skipped(Skipped),
+    /// An earlier command of the batch was skipped.
+    AfterSkip,
 }
 
 impl From<Refused> for Error {
@@ -169,6 +215,10 @@ impl From<Refused> for Error {
             Refused::OutboxFull => Self::OutboxFull,
             Refused::IdInUse => Self::IdInUse,
             Refused::TooManyIds => Self::TooManyIds,
+            Refused::Skipped(Skipped { location }) => Self::Skipped { location },
+            Refused::AfterSkip => {
+                Self::Unavailable("an earlier command of this client has panicked".to_owned())
+            }
         }
     }
 }
@@ -191,4 +241,6 @@ pub enum Reply {
     /// The batch was skipped, because the state cannot tell whether it has run before. Has the
     /// number of entries so far.
     Forgotten(u64),
+    /// The member is paused or must not serve, so it cannot tell what the entry does.
+    Withheld,
 }

@@ -82,6 +82,44 @@ pub enum Error {
     /// commands with a new id again once older ids have expired.
     #[error("the machine's ids of the last two minutes fill their memory; try again later")]
     TooManyIds,
+    /// The command has panicked, and all members have undone it. The same command will probably
+    /// panic again. `mosaik inspect` has the panic's message.
+    #[error("the command has panicked at {location}, and had no effect")]
+    Skipped {
+        /// The file and the line of the panic.
+        location: String,
+    },
+    /// The request was sent to a shard that does not own its [key](crate::Machine::key).
+    #[error(
+        "the key {key:?} belongs to another shard; leave the choice of the shard to the machine"
+    )]
+    WrongShard {
+        /// The key, or its first 100 characters.
+        key: String,
+    },
+    /// Some shards have activated the version, so **no member can go back**. Remove the cause, and
+    /// repeat the activation.
+    #[error(
+        "version {version} is active only in the shards {shards:?}, so no member can go back; \
+         repeat the activation once this is resolved: {cause}"
+    )]
+    PartlyActivated {
+        /// The version that was requested.
+        version: u32,
+        /// The indices of the shards that have confirmed the version.
+        shards: Vec<u32>,
+        /// Why another shard has not.
+        cause: String,
+    },
+}
+
+/// A command from [`Context::call`](crate::Context::call) has panicked, and had no effect.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("the command has panicked at {location}, and had no effect")]
+#[non_exhaustive]
+pub struct Skipped {
+    /// The file and the line of the panic. This is the same on every member.
+    pub location: String,
 }
 
 impl Error {
@@ -89,7 +127,7 @@ impl Error {
     /// safe to try again.
     pub const fn has_run(&self) -> Option<bool> {
         match self {
-            Self::Unknown(_) | Self::Closed => None,
+            Self::Unknown(_) | Self::Closed | Self::PartlyActivated { .. } => None,
             Self::Unreadable(_) => Some(true),
             _ => Some(false),
         }
@@ -208,6 +246,27 @@ pub enum Stopped {
         stored: u32,
         /// The build's number.
         configured: u32,
+    },
+    /// This member has panicked at a command or was told to skip it, but other members have applied it.
+    #[error(
+        "this member has not applied the command at position {position}, but others have. Start \
+         their build, and do not skip that command"
+    )]
+    #[non_exhaustive]
+    Paused {
+        /// The command's position in the log.
+        position: u64,
+    },
+    /// The other members have skipped a command, and this member cannot restore its state from
+    /// before that command.
+    #[error(
+        "the command at position {position} has been skipped, and this member cannot undo it. \
+         Start the member again; if it stops again, start it with an empty data directory"
+    )]
+    #[non_exhaustive]
+    CannotUndo {
+        /// The command's position in the log.
+        position: u64,
     },
 }
 

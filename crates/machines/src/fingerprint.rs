@@ -19,6 +19,8 @@ pub(crate) struct Fingerprint {
     pub(crate) hash: u64,
     /// The number of values that were visited, as a measure of the cost.
     pub(crate) parts: u64,
+    /// The approximate size of the encoding.
+    pub(crate) bytes: u64,
     /// How deep the values are nested.
     pub(crate) depth: u32,
     /// The names of the fields that the shape lacks.
@@ -33,6 +35,7 @@ pub(crate) fn fingerprint<D: Datum>(value: &D, shape: &Shape) -> Result<Fingerpr
         type_name: type_name::<D>(),
         hash: 0,
         parts: 0,
+        size: 0,
         depth: 0,
         max_depth: 0,
         ignored: Vec::new(),
@@ -41,6 +44,7 @@ pub(crate) fn fingerprint<D: Datum>(value: &D, shape: &Shape) -> Result<Fingerpr
     Ok(Fingerprint {
         hash: finish(hasher.hash),
         parts: hasher.parts,
+        bytes: hasher.size,
         depth: hasher.max_depth,
         ignored: hasher.ignored,
     })
@@ -101,6 +105,7 @@ struct Hasher<'s> {
     type_name: &'static str,
     hash: u64,
     parts: u64,
+    size: u64,
     depth: u32,
     max_depth: u32,
     ignored: Vec<&'static str>,
@@ -128,6 +133,7 @@ impl<'s> Hasher<'s> {
             return Err(Misfit(format!("{value} does not fit {number}")));
         }
         self.word(value as u64);
+        self.size += u64::from((value.unsigned_abs() | 1).ilog2() / 7 + 1);
         if value >> 64 != 0 {
             self.word((value >> 64) as u64);
         }
@@ -152,6 +158,7 @@ impl<'s> Hasher<'s> {
     /// Hashes a variant's name, and returns the type of its content.
     fn variant(&mut self, name: &str) -> Result<Option<Id>, Misfit> {
         self.bytes(name.as_bytes());
+        self.size += 1;
         let Node::Enum(variants) = self.node else {
             return Ok(None);
         };
@@ -295,6 +302,7 @@ impl<'h, 's> Serializer for &'h mut Hasher<'s> {
     /// Processors differ in the bits of the NaN that an operation returns.
     fn serialize_f64(self, value: f64) -> Hashed {
         self.word(if value.is_nan() { 1 } else { value.to_bits() });
+        self.size += 8;
         Ok(())
     }
 
@@ -308,6 +316,7 @@ impl<'h, 's> Serializer for &'h mut Hasher<'s> {
 
     fn serialize_bytes(self, value: &[u8]) -> Hashed {
         self.bytes(value);
+        self.size += value.len() as u64 + 1;
         Ok(())
     }
 

@@ -1,4 +1,5 @@
-//! The rules of mosaik's state machines: versions, digests, sessions, outputs and shards (ADRs 63 and 69).
+//! The rules of mosaik's state machines: versions, digests, sessions, outputs, shards, timers and
+//! panics (ADRs 63, 69, 79 and 80).
 //!
 //! A [`Replica`] wraps a program's [`Machine`], and applies the entries of a group's log to it. The
 //! replica also says which entries its member should propose. Nothing here does I/O or reads a
@@ -8,22 +9,29 @@
 //! in any version. The formats of entries and snapshots are stored, and do not change.
 
 mod build;
+mod context;
 mod entry;
 mod error;
 mod extension;
 mod fingerprint;
 mod machine;
 mod messages;
+mod named;
 mod outputs;
+mod panics;
+mod program;
 mod replica;
+mod requests;
+mod schedule;
 #[cfg(feature = "simulation")]
 pub mod simulation;
 mod term;
 mod types;
 
 pub use {
-    error::{Error, Stopped},
-    machine::{Context, MAX_OUTPUT_BYTES, Machine, OutputTooLarge},
+    context::{Context, MAX_OUTPUT_BYTES, OutputTooLarge},
+    error::{Error, Skipped, Stopped},
+    machine::Machine,
     outputs::{InvalidPosition, Position},
     term::Term,
     types::Types,
@@ -35,8 +43,10 @@ pub use {
     entry::{Batch, Encoded, Entry, MAX_COMMAND_BYTES, Order, Origin, Outcomes, Refused, Reply},
     messages::{Delivery, Pair, Pairs, Pending},
     mosaik_state::cluster::{MAX_SHARDS, Shard},
+    named::{Backlog, Keyed, NamedPage},
     outputs::{Link, Output, Page, Succession},
-    replica::{Job, Place, Replica, Status, Timers, View},
+    program::Frozen,
+    replica::{Caller, Job, Pause, Place, Replica, Skip, Status, Timers, View},
     term::{Boxed, Leader},
     types::Codec,
 };

@@ -4,20 +4,50 @@
 //! The messages from one shard to another form a hash chain, as outputs do. The receiver records the
 //! last link that it has applied, and the sender keeps each message until it has seen that record. If
 //! either shard goes back to an earlier state, the two no longer fit together, and the pair stops.
+//! The reply to a call is a message on the opposite chain.
 
 #![allow(missing_docs, reason = "these items are hidden")]
 
 use {
     crate::{
-        Build, Error, Link, Output, Types,
+        Build, Error, Link, Output, Skipped, Types,
         entry::Encoded,
-        outputs::{MAX_BYTES, MAX_OUTPUTS, Outbox},
+        outputs::{MAX_BYTES, MAX_OUTPUTS, Outbox, Payload},
         planted,
     },
     bytes::Bytes,
     serde::{Deserialize, Deserializer, Serialize, Serializer},
     std::{collections::BTreeMap, sync::Arc},
 };
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Kind {
+    Send,
+    Call,
+    /// The command is the one that was called. Its outcome is in the same version.
+    Reply(Result<Bytes, Skipped>),
+}
+
+impl Kind {
+    const fn size(&self) -> usize {
+        match self {
+            Self::Reply(Ok(outcome)) => outcome.len(),
+            _ => 0,
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Message {
+    pub(crate) command: Encoded,
+    pub(crate) kind: Kind,
+}
+
+impl Payload for Message {
+    fn size(&self) -> usize {
+        self.command.size() + self.kind.size()
+    }
+}
 
 /// A shard's side of its pair with another shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,7 +89,7 @@ pub struct Pending {
     /// The receiver's position, as the member has read it.
     pub(crate) after: Link,
     /// `None` if the sender's chain does not have `after`.
-    pub(crate) messages: Option<Vec<Output>>,
+    pub(crate) messages: Option<Vec<Output<Message>>>,
     pub(crate) types: Vec<Types>,
     /// Where the receiver would continue if an operator accepted the loss.
     pub(crate) resumption: Link,
@@ -85,18 +115,26 @@ impl Pending {
         };
         let mut converted = Vec::new();
         for Output { link, value } in messages {
-            let types = self.types.iter().find(|types| types.id() == value.types);
+            let Message { command, kind } = value;
+            let types = self.types.iter().find(|types| types.id() == command.types);
             let types =
                 types.ok_or_else(|| Error::Unreadable("its version is unknown".to_owned()))?;
             if types.version() > active.version() && !planted("delivers-early") {
                 break;
             }
-            converted.push((link, build.convert_command(types, active, value.bytes)?));
+            let kind = match kind {
+                Kind::Reply(Ok(outcome)) => {
+                    Kind::Reply(Ok(build.convert_outcome(types, active, outcome)?))
+                }
+                kind => kind,
+            };
+            let command = build.convert_command(types, active, command.bytes)?;
+            converted.push((link, command, kind));
         }
         Ok((!converted.is_empty()).then_some(Delivery {
             from,
             after,
-            step: Step::Apply(converted),
+            step: Step::Deliver(converted),
         }))
     }
 
@@ -119,20 +157,25 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// Returns the size of the commands.
+    /// Returns the size of the messages.
     pub fn bytes(&self) -> usize {
-        match &self.step {
-            Step::Apply(messages) => messages.iter().map(|(_, command)| command.len()).sum(),
-            Step::Stop | Step::Resume(_) => 0,
-        }
+        let Step::Deliver(messages) = &self.step else {
+            return 0;
+        };
+        let sizes = messages.iter();
+        sizes
+            .map(|(_, command, kind)| command.len() + kind.size())
+            .sum()
     }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Step {
+    /// Like `Deliver` with [`Kind::Send`]. Only stored logs have this.
     Apply(Vec<(Link, Bytes)>),
     Stop,
     Resume(Link),
+    Deliver(Vec<(Link, Bytes, Kind)>),
 }
 
 /// A shard's messages.
@@ -142,7 +185,7 @@ pub(crate) struct Exchange {
     #[serde(serialize_with = "save_pairs", deserialize_with = "load_pairs")]
     pub(crate) pairs: Pairs,
     /// The unconfirmed messages, by receiver.
-    queues: BTreeMap<u32, Outbox>,
+    pub(crate) queues: BTreeMap<u32, Outbox<Message>>,
 }
 
 fn save_pairs<S: Serializer>(pairs: &Pairs, out: S) -> Result<S::Ok, S::Error> {
@@ -174,7 +217,7 @@ impl Exchange {
     pub(crate) fn send(
         &mut self,
         to: u32,
-        value: Encoded,
+        value: Message,
         fingerprint: u64,
         era: u64,
         time_ms: u64,
@@ -202,7 +245,7 @@ impl Exchange {
     }
 
     /// Returns the messages after `received`, or `None` if the chain does not have that link.
-    pub(crate) fn after(&self, to: u32, received: &Link) -> Option<Vec<Output>> {
+    pub(crate) fn after(&self, to: u32, received: &Link) -> Option<Vec<Output<Message>>> {
         let queue = self.queues.get(&to);
         let fits = self.pair(to).confirmed == *received
             || queue.is_some_and(|queue| queue.has(received))
@@ -210,15 +253,10 @@ impl Exchange {
         fits.then(|| queue.map_or_else(Vec::new, |queue| queue.page(received.count).1))
     }
 
-    /// Returns the last message that a receiver at `received` has seen or can no longer get. A
-    /// message that is no later than `received` is from before the two histories parted.
+    /// Returns the last message that a receiver at `received` has seen or can no longer get.
     pub(crate) fn resumption(&self, to: u32, received: &Link) -> Link {
-        let links = self.queues.get(&to).into_iter().flat_map(Outbox::links);
-        let seen = links.take_while(|link| {
-            link.count <= received.count
-                && link.time_ms <= received.time_ms
-                && !planted("repeats-seen-messages")
-        });
-        seen.last().unwrap_or_else(|| self.pair(to).confirmed)
+        let queue = self.queues.get(&to);
+        let seen = queue.and_then(|queue| queue.last_seen(received));
+        seen.unwrap_or_else(|| self.pair(to).confirmed)
     }
 }

@@ -67,9 +67,21 @@ impl fmt::Display for Link {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "the type is hidden")]
-pub struct Output {
+pub struct Output<V = Encoded> {
     pub link: Link,
-    pub value: Encoded,
+    pub value: V,
+}
+
+/// What an [`Outbox`] holds.
+pub(crate) trait Payload: Clone {
+    /// Returns the number of bytes that count towards the limits.
+    fn size(&self) -> usize;
+}
+
+impl Payload for Encoded {
+    fn size(&self) -> usize {
+        self.bytes.len()
+    }
 }
 
 /// Consecutive outputs.
@@ -234,16 +246,41 @@ impl FromStr for Position {
 }
 
 /// The outputs that a topic has not stored yet or, without a topic, the latest ones.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Outbox {
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Outbox<V = Encoded> {
     pub(crate) is_for_topic: bool,
     /// The latest output, which may have been removed.
     last: Link,
-    outputs: VecDeque<Output>,
+    outputs: VecDeque<Output<V>>,
     bytes: usize,
 }
 
-impl Outbox {
+impl<V> Default for Outbox<V> {
+    fn default() -> Self {
+        Self {
+            is_for_topic: false,
+            last: Link::default(),
+            outputs: VecDeque::new(),
+            bytes: 0,
+        }
+    }
+}
+
+impl<V: Payload> Outbox<V> {
+    /// Converts the values, which must keep their sizes.
+    pub(crate) fn map<W>(self, convert: impl Fn(V) -> W) -> Outbox<W> {
+        let outputs = self.outputs.into_iter().map(|Output { link, value }| {
+            let value = convert(value);
+            Output { link, value }
+        });
+        Outbox {
+            is_for_topic: self.is_for_topic,
+            last: self.last,
+            outputs: outputs.collect(),
+            bytes: self.bytes,
+        }
+    }
+
     /// Returns an empty outbox that continues a chain, and drops nothing by itself.
     pub(crate) fn lossless_after(last: Link) -> Self {
         Self {
@@ -257,8 +294,20 @@ impl Outbox {
         self.bytes
     }
 
-    pub(crate) fn links(&self) -> impl Iterator<Item = Link> {
-        self.outputs.iter().map(|output| output.link)
+    pub(crate) const fn last(&self) -> Link {
+        self.last
+    }
+
+    /// Returns the last output here that a receiver at `received`, a link of another history, has
+    /// seen. An output that is no later than `received` is from before the two histories parted.
+    pub(crate) fn last_seen(&self, received: &Link) -> Option<Link> {
+        let links = self.outputs.iter().map(|output| output.link);
+        let seen = links.take_while(|link| {
+            link.count <= received.count
+                && link.time_ms <= received.time_ms
+                && !planted("repeats-seen-messages")
+        });
+        seen.last()
     }
 
     pub(crate) fn has(&self, link: &Link) -> bool {
@@ -281,20 +330,14 @@ impl Outbox {
         self.is_for_topic && (self.outputs.len() >= MAX_OUTPUTS || self.bytes >= MAX_BYTES)
     }
 
-    pub(crate) fn push(
-        &mut self,
-        value: Encoded,
-        fingerprint: u64,
-        era: u64,
-        time_ms: u64,
-    ) -> Link {
+    pub(crate) fn push(&mut self, value: V, fingerprint: u64, era: u64, time_ms: u64) -> Link {
         self.last = Link {
             count: self.last.count + 1,
             previous: self.last.hash,
             hash: mix(mix(self.last.hash, era), fingerprint),
             time_ms,
         };
-        self.bytes += value.bytes.len();
+        self.bytes += value.size();
         self.outputs.push_back(Output {
             link: self.last,
             value,
@@ -307,13 +350,13 @@ impl Outbox {
 
     pub(crate) fn remove_upto(&mut self, count: u64) {
         while let Some(first) = self.outputs.pop_front_if(|first| first.link.count <= count) {
-            self.bytes -= first.value.bytes.len();
+            self.bytes -= first.value.size();
         }
     }
 
     /// Returns the outputs after the first `count`, or from the oldest that remains, with the
     /// position before them.
-    pub(crate) fn page(&self, count: u64) -> (Position, Vec<Output>) {
+    pub(crate) fn page(&self, count: u64) -> (Position, Vec<Output<V>>) {
         let skipped = self
             .outputs
             .partition_point(|output| output.link.count <= count);
@@ -322,7 +365,7 @@ impl Outbox {
         let outputs: Vec<_> = outputs
             .enumerate()
             .take_while(|(nth, output)| {
-                bytes += output.value.bytes.len();
+                bytes += output.value.size();
                 *nth == 0 || bytes <= PAGE_BYTES
             })
             .map(|(_, output)| output.clone())

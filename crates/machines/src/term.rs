@@ -94,6 +94,10 @@ impl<M: Machine> Term<M> {
                 }
                 // A version has just been activated.
                 Reply::OtherVersion => {}
+                Reply::Withheld => {
+                    let why = "the member has not been serving";
+                    return Err(Error::Unknown(why.to_owned()));
+                }
                 _ => return Err(Error::TermEnded),
             }
         }

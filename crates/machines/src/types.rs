@@ -4,6 +4,7 @@
 use {
     crate::{
         Error, Machine,
+        context::Hashed,
         entry::MAX_COMMAND_BYTES,
         extension,
         fingerprint::{Fingerprint, fingerprint},
@@ -265,8 +266,11 @@ impl<D: Datum> Codec<D> {
         fingerprint(value, &self.shape)
     }
 
-    pub(crate) fn encode_with_fingerprint(&self, value: &D) -> Result<(Bytes, u64), String> {
-        Ok((self.encode(value)?, self.fingerprint(value)?.hash))
+    pub(crate) fn encode_with_fingerprint(&self, value: &D) -> Result<Hashed, String> {
+        Ok(Hashed {
+            bytes: self.encode(value)?,
+            fingerprint: self.fingerprint(value)?.hash,
+        })
     }
 
     /// Encodes a command or a query for the `active` version.

@@ -211,7 +211,8 @@ macro_rules! machine {
 
             /// Opens a client, which holds no replica.
             $visibility fn client(network: &$crate::Network) -> $crate::machines::ClientOf<$machine> {
-                $crate::machines::Client::with_config(network, &$id, &Self::config())
+                $crate::machines::ClientOf::<$machine>::with_config(network, &$id, &Self::config())
+                    .with_keys_of::<$machine>()
             }
 
             /// Opens a reader of the outputs, from the first one on.

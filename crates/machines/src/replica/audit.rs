@@ -6,11 +6,14 @@
 //! differ and there is no later record, the machine is *disputed*, and no member serves.
 
 use {
-    super::Replica,
+    super::{
+        Replica,
+        skips::{Paused, index_of},
+    },
     crate::{
         Stopped,
         entry::{Entry, Subject},
-        fingerprint::mix,
+        fingerprint::{Fingerprint, mix},
         planted,
     },
     mosaik_primitives::Digest,
@@ -76,13 +79,26 @@ impl Audit {
     }
 }
 
+/// The size of a state, in parts to hash and in approximate bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Size {
+    pub(super) parts: u64,
+    pub(super) bytes: u64,
+}
+
+impl From<&Fingerprint> for Size {
+    fn from(&Fingerprint { parts, bytes, .. }: &Fingerprint) -> Self {
+        Self { parts, bytes }
+    }
+}
+
 /// The digest of this member's state at one mark.
 #[derive(Clone, Debug)]
 struct StateDigest {
     mark: u64,
     index: u64,
-    /// The hash and its number of parts, once the [`Job`] has run.
-    own: Arc<OnceLock<(u64, u64)>>,
+    /// The hash and the size, once the [`Job`] has run.
+    own: Arc<OnceLock<(u64, Size)>>,
     recorded: Option<u64>,
 }
 
@@ -91,8 +107,8 @@ struct StateDigest {
 pub(super) struct OwnDigests {
     states: VecDeque<StateDigest>,
     job: std::sync::Mutex<Option<Job>>,
-    /// The number of parts that the state had when it was last hashed.
-    pub(super) parts: u64,
+    /// The size that the state had when it was last hashed.
+    pub(super) size: Size,
 }
 
 /// A copy of a replica is only saved, so it compares nothing.
@@ -109,6 +125,10 @@ impl core::fmt::Debug for OwnDigests {
 }
 
 impl OwnDigests {
+    pub(super) fn forget_from(&mut self, index: u64) {
+        self.states.retain(|state| state.index < index);
+    }
+
     pub(super) fn is_hashing(&self) -> bool {
         self.states.iter().any(|state| state.own.get().is_none())
     }
@@ -136,7 +156,8 @@ impl Replica {
             effects: ledger.audit.effects,
         });
         // A member that replays passes marks faster than it can hash its state, and so skips some.
-        let program = self.program.as_ref();
+        let is_hashable = self.own.paused.is_none() && !self.undo.is_replaying();
+        let program = self.program.as_ref().filter(|_| is_hashable);
         let Some(program) = program.filter(|_| subject == Subject::State && !digests.is_hashing())
         else {
             return Ok(());
@@ -146,7 +167,7 @@ impl Replica {
             let (own, stopped) = (Arc::clone(&own), Arc::clone(&self.own.stopped));
             let job: Job = Box::new(move || match copy.fingerprint() {
                 Ok(found) => {
-                    own.get_or_init(|| (found.hash, found.parts));
+                    own.get_or_init(|| (found.hash, Size::from(&found)));
                 }
                 Err(why) => {
                     stopped.get_or_init(|| why);
@@ -155,7 +176,7 @@ impl Replica {
             digests.job = Some(job).into();
         } else {
             let found = program.fingerprint()?;
-            own.get_or_init(|| (found.hash, found.parts));
+            own.get_or_init(|| (found.hash, Size::from(&found)));
         }
         self.compare_states()?;
         let states = &mut self.own.digests.states;
@@ -183,11 +204,18 @@ impl Replica {
             mark.votes.push((member, digest));
             let agreeing = mark.votes.iter().filter(|vote| vote.1 == digest).count();
             let (index, effects) = (mark.index, mark.effects);
+            self.ledger.skips.settle(index);
             if 2 * agreeing <= mark.voters.len() && !planted("records-any-vote") {
                 if agreeing < mark.votes.len() {
                     ballots.disputed = ballots.disputed.max(Some(index));
                 }
                 break;
+            }
+            if let Some(position) = self.own.paused.as_ref().map(Paused::position)
+                && index_of(position) < index
+                && !planted("pauses-alone")
+            {
+                return Err(Stopped::Paused { position });
             }
             ballots.open.retain(|mark| mark.index > index);
             ballots.disputed.take_if(|disputed| *disputed <= index);
@@ -210,10 +238,10 @@ impl Replica {
         let digests = &mut self.own.digests;
         let mut differing = None;
         digests.states.retain(|state| {
-            let Some((own, parts)) = state.own.get() else {
+            let Some((own, size)) = state.own.get() else {
                 return true;
             };
-            digests.parts = *parts;
+            digests.size = *size;
             if state.recorded.is_some_and(|recorded| recorded != *own) {
                 differing = differing.or(Some(state.index));
             }

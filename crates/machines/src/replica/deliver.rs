@@ -1,12 +1,15 @@
 //! Offers a shard's messages to their receivers, and applies those of other shards.
 
 use {
-    super::{Place, Replica, Witness},
+    super::{
+        Place, Replica,
+        command::{Interruption, Source, Witness},
+    },
     crate::{
-        Error, Link, Stopped,
-        build::Effects,
-        entry::{Batch, Order, Origin, Reply},
-        messages::{Delivery, Pending, Step},
+        Encoded, Error, Link,
+        entry::Reply,
+        fingerprint::mix,
+        messages::{Delivery, Kind, Message, Pending, Step},
         planted,
     },
 };
@@ -14,7 +17,7 @@ use {
 impl Replica {
     /// Returns what this shard has for the shard `to`, which has applied the messages up to `received`.
     pub fn pending(&self, to: u32, received: Link) -> Result<Pending, Error> {
-        self.status().serving()?;
+        self.serving()?;
         let exchange = &self.ledger.exchange;
         Ok(Pending {
             from: self.own.shard.index,
@@ -31,16 +34,13 @@ impl Replica {
         deliveries: Vec<Delivery>,
         place: Place,
         witness: Witness<'_>,
-    ) -> Result<Reply, Stopped> {
-        let ledger = &mut self.ledger;
-        let active = ledger.versions.active().cloned();
-        let (Some(program), Some(active)) = (
-            &mut self.program,
-            active.filter(|active| active.id() == types),
-        ) else {
+    ) -> Result<Reply, Interruption> {
+        let active = self.ledger.versions.active();
+        if active.is_none_or(|active| active.id() != types) {
             return Ok(Reply::OtherVersion);
-        };
+        }
         for Delivery { from, after, step } in deliveries {
+            let ledger = &mut self.ledger;
             if from >= ledger.shard.count {
                 continue;
             }
@@ -52,7 +52,11 @@ impl Replica {
                 continue;
             }
             let messages = match step {
-                Step::Apply(messages) => messages,
+                Step::Deliver(messages) => messages,
+                Step::Apply(sent) => {
+                    let message = |(link, command)| (link, command, Kind::Send);
+                    sent.into_iter().map(message).collect()
+                }
                 Step::Stop => {
                     ledger.exchange.pair_mut(from).is_stopped = true;
                     continue;
@@ -63,27 +67,30 @@ impl Replica {
                     continue;
                 }
             };
-            for (link, command) in messages {
-                let order = Order { id: None, command };
-                let batch = Batch {
-                    types,
-                    origin: Origin::Shard(from),
-                    orders: vec![Some(order.clone())],
-                };
-                let witness = |effects: &Effects| witness(&batch, 0, effects);
-                let outcome = ledger.run(
-                    &mut **program,
-                    &active,
-                    &order,
-                    &batch.origin,
-                    place,
-                    witness,
-                )?;
-                // The outputs' topic is behind. The rest comes again.
-                if outcome.is_err() {
+            for (link, bytes, kind) in messages {
+                // Two full shards could wait for each other if they refused each other's commands.
+                // So only a topic that is behind holds messages up. They then come again.
+                if self.ledger.lacks_room_for_outputs()
+                    || planted("refuses-when-full") && self.ledger.is_full()
+                {
                     break;
                 }
+                let source = Source::Shard { from, kind: &kind };
+                let outcome = self.command(&bytes, source, place, witness)?;
+                let ledger = &mut self.ledger;
                 ledger.exchange.pair_mut(from).received = link;
+                if kind == Kind::Call && (outcome.is_ok() || !planted("hides-skipped-calls")) {
+                    let fingerprint = outcome.as_ref().map_or(0, |outcome| outcome.fingerprint);
+                    let reply = Message {
+                        command: Encoded { types, bytes },
+                        kind: Kind::Reply(outcome.map(|outcome| outcome.bytes)),
+                    };
+                    let (fingerprint, era) = (mix(link.hash, fingerprint), ledger.era);
+                    (ledger.exchange).send(from, reply, fingerprint, era, place.time_ms);
+                }
+                if self.has_just_skipped() {
+                    return Ok(Reply::Done);
+                }
             }
         }
         Ok(Reply::Done)

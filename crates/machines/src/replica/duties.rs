@@ -1,11 +1,11 @@
-//! What a member shows of its replica, and which entries it proposes without being asked.
+//! Which entries a member proposes without being asked.
 
 #![allow(missing_docs, reason = "these items are hidden")]
 
 use {
     super::Replica,
     crate::{
-        Error, Pair, Pairs, Shard, Types,
+        Shard,
         entry::{Entry, Statement, Subject},
         planted,
     },
@@ -21,62 +21,22 @@ const MARK_INTERVAL: Duration = Duration::from_secs(1);
 /// so that digests get the share of a processor that ADR 27 gives them.
 const STATE_INTERVAL_PER_PART: Duration = Duration::from_micros(5);
 
-/// The part of a replica's state on which its member's tasks wait.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Status {
-    /// The versions that have been active. The last one is.
-    pub versions: Vec<Types>,
-    /// The term of the latest entry, and its era.
-    pub term: u64,
-    pub era: u64,
-    /// Whether the member has replayed everything from before its start, and has not stopped.
-    pub is_current: bool,
-    /// The index of a mark at which voters disagree without a majority.
-    pub disputed: Option<u64>,
-    pub has_topic: bool,
-    /// The number of outputs so far, and of those that the replica holds.
-    pub outputs: u64,
-    pub held_outputs: u64,
-    pub is_outbox_full: bool,
-    pub pairs: Pairs,
-    /// Grows whenever the member must replace its log by a snapshot.
-    pub compactions: u64,
-    /// Whether [`Replica::duties`] may return entries as time passes.
-    pub is_busy: bool,
-}
-
-impl Status {
-    /// Returns the active version, or why the member must not serve.
-    pub fn serving(&self) -> Result<&Types, Error> {
-        if let Some(index) = self.disputed.filter(|_| !planted("serves-disputed")) {
-            return Err(Error::Unavailable(format!(
-                "the members' digests differ at command {index}, and no majority agrees"
-            )));
-        }
-        let active = self.versions.last();
-        active
-            .filter(|_| self.is_current || planted("serves-replays"))
-            .ok_or_else(|| Error::Unavailable("the member is starting".to_owned()))
-    }
-
-    pub fn pair(&self, shard: u32) -> Pair {
-        self.pairs.get(&shard).copied().unwrap_or_default()
-    }
-
-    /// Returns the era in which the leader's tasks run, if this member leads in `term`.
-    pub fn era_of(&self, term: u64) -> Option<u64> {
-        (self.term == term && self.serving().is_ok()).then_some(self.era)
-    }
-}
-
 /// What a member knows about its group.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct View {
     /// The time since the member started.
     pub now: Duration,
+    /// The member's clock, in Unix milliseconds.
+    pub time_ms: u64,
     /// The term in which this member leads, if it does.
     pub leads: Option<u64>,
     pub voters: Vec<Digest>,
+    /// The members to which this one is connected.
+    pub peers: Vec<Digest>,
+    /// The group's lineage, if the group runs on servers. There, only a restore changes it.
+    pub lineage: Option<Digest>,
+    /// Whether the program has given this member a task for the leader.
+    pub has_tasks: bool,
     /// Whether this member would store outputs in a topic.
     pub has_topic: bool,
     /// Whether the first shard has confirmed this build's number of shards, or this is the first.
@@ -92,41 +52,15 @@ pub struct Timers {
 }
 
 impl Replica {
-    pub fn status(&self) -> Status {
-        let (ledger, own) = (&self.ledger, &self.own);
-        let needs_mark = |subject| ledger.audit.needs_mark(subject);
-        Status {
-            versions: ledger.versions.all().to_vec(),
-            term: ledger.term,
-            era: ledger.era,
-            is_current: own.stated.is_some() && own.stopped.get().is_none(),
-            disputed: ledger.audit.disputed(),
-            has_topic: ledger.outbox.is_for_topic,
-            outputs: ledger.outbox.count(),
-            held_outputs: ledger.outbox.waiting() as u64,
-            is_outbox_full: ledger.outbox.is_full(),
-            pairs: Pairs::clone(&ledger.exchange.pairs),
-            compactions: own.compactions,
-            is_busy: self.program.is_none()
-                || self.owes_statement()
-                || needs_mark(Subject::Effects)
-                || needs_mark(Subject::State)
-                || own.digests.is_hashing(),
-        }
-    }
-
-    /// Returns the number of entries that have been applied.
-    pub const fn index(&self) -> u64 {
-        self.ledger.index
-    }
-
-    fn owes_statement(&self) -> bool {
+    pub(super) fn owes_statement(&self) -> bool {
         let (versions, own) = (&self.ledger.versions, &self.own);
         // A statement of an earlier process can be committed after this one's.
         let is_replaced = versions
             .statement(&own.member)
             .is_some_and(|latest| latest.process != own.process);
-        is_replaced || own.stated.is_none_or(|(_, roll)| roll < versions.roll())
+        is_replaced
+            || !self.is_listed()
+            || own.stated.is_none_or(|(_, roll)| roll < versions.roll())
     }
 
     /// Returns the entries that this member should propose now. Call this again once they have been
@@ -136,6 +70,9 @@ impl Replica {
         let (ledger, era) = (&self.ledger, self.ledger.era);
         if self.own.stopped.get().is_some() {
             return Vec::new();
+        }
+        if let Some(paused) = &self.own.paused {
+            return self.report(paused).into_iter().collect();
         }
         if self.owes_statement() {
             return vec![Entry::Statement(self.statement())];
@@ -147,11 +84,36 @@ impl Replica {
                 let is_topic = view.has_topic;
                 entries.push(Entry::Destination { era, is_topic });
             }
-            Some(_) => entries.extend(self.marks(view, timers)),
+            Some(_) => {
+                entries.extend(self.absences(view));
+                entries.extend(self.resumption(view));
+                entries.extend(self.marks(view, timers));
+            }
             None => {}
+        }
+        if view.lineage.is_none()
+            || view.lineage == ledger.lineage
+            || planted("ticks-after-restore")
+        {
+            entries.extend(self.own_tick(view));
         }
         entries.extend(self.founding(view, timers));
         entries
+    }
+
+    /// Returns the entry that lets timers and tasks run, unless they may have run before a restore.
+    fn resumption(&self, view: &View) -> Option<Entry> {
+        let (ledger, lineage, has_tasks) = (&self.ledger, view.lineage?, view.has_tasks);
+        let is_due = match ledger.lineage {
+            None => true,
+            Some(known) if known == lineage => has_tasks && !ledger.has_tasks,
+            Some(_) => !ledger.has_tasks && ledger.schedule.len() == 0,
+        };
+        is_due.then_some(Entry::Resume {
+            era: ledger.era,
+            lineage,
+            has_tasks,
+        })
     }
 
     fn statement(&self) -> Statement {
@@ -201,7 +163,7 @@ impl Replica {
     }
 
     fn marks(&self, view: &View, timers: &mut Timers) -> Vec<Entry> {
-        let parts = u32::try_from(self.own.digests.parts).unwrap_or(u32::MAX);
+        let parts = u32::try_from(self.own.digests.size.parts).unwrap_or(u32::MAX);
         let intervals = [
             (Subject::Effects, MARK_INTERVAL),
             (

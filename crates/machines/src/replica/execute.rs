@@ -2,15 +2,13 @@
 
 use {
     super::{
-        Ledger, Place, Replica, Witness,
+        Ledger, Place, Replica,
+        command::{Interruption, Source, Witness},
         repeats::{Named, Recall},
     },
     crate::{
-        Stopped, Types,
-        build::{Effects, Program},
+        Types,
         entry::{Batch, Encoded, Order, Origin, Refused, Reply},
-        fingerprint::mix,
-        machine::Call,
         planted,
     },
 };
@@ -27,14 +25,13 @@ impl Replica {
         mut outcome_bytes: usize,
         place: Place,
         witness: Witness<'_>,
-    ) -> Result<Reply, Stopped> {
-        let ledger = &mut self.ledger;
+    ) -> Result<Reply, Interruption> {
+        let (ledger, may_end_early) = (&mut self.ledger, outcome_bytes < usize::MAX);
         match &batch.origin {
             Origin::Leader { era } if *era != ledger.era && !planted("ignores-terms") => {
                 return Ok(Reply::Stale);
             }
             Origin::Leader { .. } => {}
-            Origin::Shard(_) => return Ok(Reply::Stale),
             // A repeat gets its outcomes even if a version has been activated since.
             Origin::Client { turn, .. } => match ledger.repeats.recall(turn) {
                 Recall::Repeat(outcomes) => {
@@ -55,36 +52,94 @@ impl Replica {
         let active = ledger.versions.active().cloned();
         let active =
             active.filter(|active| active.id() == batch.types || planted("ignores-versions"));
-        let (Some(program), Some(active)) = (&mut self.program, active) else {
+        let Some(active) = active else {
             ledger.report_other_version(batch);
             return Ok(Reply::OtherVersion);
         };
         let mut outcomes = Vec::with_capacity(batch.orders.len());
         for (nth, order) in batch.orders.iter().enumerate() {
-            let witness = |effects: &Effects| witness(batch, nth, effects);
+            let source = match &batch.origin {
+                Origin::Client { turn, sender } => {
+                    let sender = sender.as_deref();
+                    Source::Client { turn, nth, sender }
+                }
+                Origin::Leader { era } => Source::Leader { era: *era },
+            };
             let outcome = match order {
-                Some(order) => ledger.run(
-                    &mut **program,
-                    &active,
-                    order,
-                    &batch.origin,
-                    place,
-                    witness,
-                )?,
+                Some(order) => self.order(order, &active, source, place, witness)?,
                 None => Err(Refused::Omitted),
             };
             let bytes = outcome.as_ref().map_or(0, |outcome| outcome.bytes.len());
             outcomes.push(outcome);
             outcome_bytes = outcome_bytes.saturating_sub(bytes);
-            if outcome_bytes == 0 {
+            if self.has_just_skipped() && !may_end_early {
+                outcomes.resize(batch.orders.len(), Err(Refused::AfterSkip));
+            }
+            if outcome_bytes == 0 || self.has_just_skipped() {
                 break;
             }
         }
+        let ledger = &mut self.ledger;
         if let Origin::Client { turn, .. } = &batch.origin {
             let index = ledger.index;
             ledger.repeats.remember(turn, index, outcomes.clone());
         }
         Ok(Reply::Executed(outcomes, ledger.index))
+    }
+
+    fn fingerprint_command(&self, command: &[u8], types: &Types) -> Option<u64> {
+        self.program.as_ref()?.fingerprint_command(command, types)
+    }
+
+    /// Applies a command, unless its id is known or the machine has no room.
+    fn order(
+        &mut self,
+        Order { id, command }: &Order,
+        active: &Types,
+        source: Source<'_>,
+        place: Place,
+        witness: Witness<'_>,
+    ) -> Result<Result<Encoded, Refused>, Interruption> {
+        let ledger = &self.ledger;
+        if let Some(named) = id.and_then(|id| ledger.repeats.named(id)) {
+            let then = ledger.versions.find(named.outcome.types);
+            let content = then.and_then(|then| self.fingerprint_command(command, then));
+            return Ok(if content == named.content || planted("ignores-content") {
+                Ok(named.outcome.clone())
+            } else {
+                Err(Refused::IdInUse)
+            });
+        }
+        if let Some(skipped) = id.and_then(|id| ledger.skips.of_id(id, place.time_ms)) {
+            return Ok(Err(Refused::Skipped(skipped.clone())));
+        }
+        if id.is_some() && !ledger.repeats.takes_ids() {
+            return Ok(Err(Refused::TooManyIds));
+        }
+        if ledger.is_full() {
+            return Ok(Err(Refused::OutboxFull));
+        }
+        let outcome = match self.command(command, source, place, witness)? {
+            Ok(outcome) => Encoded {
+                types: active.id(),
+                bytes: outcome.bytes,
+            },
+            Err(skipped) => {
+                if let Some(id) = *id {
+                    let skips = &mut self.ledger.skips;
+                    skips.remember_id(id, skipped.clone(), place.time_ms);
+                }
+                return Ok(Err(Refused::Skipped(skipped)));
+            }
+        };
+        if let Some(id) = *id {
+            let named = Named {
+                content: self.fingerprint_command(command, active),
+                outcome: outcome.clone(),
+            };
+            self.ledger.repeats.remember_named(id, named, place.time_ms);
+        }
+        Ok(Ok(outcome))
     }
 }
 
@@ -107,73 +162,5 @@ impl Ledger {
                 "commands from a merged fork were not applied, because their version is not active"
             );
         }
-    }
-
-    pub(super) fn run(
-        &mut self,
-        program: &mut dyn Program,
-        active: &Types,
-        Order { id, command }: &Order,
-        origin: &Origin,
-        place: Place,
-        witness: impl FnOnce(&Effects),
-    ) -> Result<Result<Encoded, Refused>, Stopped> {
-        if let Some(named) = id.and_then(|id| self.repeats.named(id)) {
-            let then = self.versions.find(named.outcome.types);
-            let content = then.and_then(|then| program.fingerprint_command(command, then));
-            return Ok(if content == named.content || planted("ignores-content") {
-                Ok(named.outcome.clone())
-            } else {
-                Err(Refused::IdInUse)
-            });
-        }
-        if id.is_some() && !self.repeats.takes_ids() {
-            return Ok(Err(Refused::TooManyIds));
-        }
-        // Two full shards could wait for each other if they refused each other's commands.
-        let is_from_shard = matches!(origin, Origin::Shard(_));
-        if self.outbox.is_full()
-            || (!is_from_shard || planted("refuses-when-full")) && self.exchange.is_full()
-        {
-            return Ok(Err(Refused::OutboxFull));
-        }
-        let call = Call {
-            version: active.version(),
-            time_ms: place.time_ms,
-            sender: match origin {
-                Origin::Client { sender, .. } => sender.as_deref(),
-                Origin::Leader { .. } | Origin::Shard(_) => None,
-            },
-            is_from_leader: matches!(origin, Origin::Leader { .. }),
-            is_from_shard,
-            shard: self.shard,
-            ..Call::default()
-        };
-        let effects = program.apply(command, call)?;
-        witness(&effects);
-        let encoded = |bytes| Encoded {
-            types: active.id(),
-            bytes,
-        };
-        self.audit.note_change(effects.fingerprint);
-        for (output, fingerprint) in effects.outputs {
-            self.audit.note_change(fingerprint);
-            self.outbox
-                .push(encoded(output), fingerprint, self.era, place.time_ms);
-        }
-        for (to, command, fingerprint) in effects.messages {
-            self.audit.note_change(mix(fingerprint, to.into()));
-            self.exchange
-                .send(to, encoded(command), fingerprint, self.era, place.time_ms);
-        }
-        let outcome = encoded(effects.outcome);
-        if let Some(id) = *id {
-            let named = Named {
-                content: program.fingerprint_command(command, active),
-                outcome: outcome.clone(),
-            };
-            self.repeats.remember_named(id, named, place.time_ms);
-        }
-        Ok(Ok(outcome))
     }
 }

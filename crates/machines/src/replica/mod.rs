@@ -2,38 +2,57 @@
 //!
 //! `versions` records what the members can run, `audit` compares their digests, and `repeats`
 //! recognises commands that are sent again. All of that is replicated, and saved by `snapshot`.
-//! `deliver` exchanges commands with other shards. `duties` decides which entries this member proposes by itself.
+//! Commands come from batches (`execute`), other shards (`deliver`) and timers (`ticks`), and
+//! `command` runs each. After a panic, `skips` decides whether to skip the command, and `undo` goes
+//! back to it. `duties` decides which entries this member proposes by itself, and `status` what it shows.
 
 mod audit;
+mod command;
 mod deliver;
 mod duties;
 mod execute;
 mod repeats;
+mod skips;
 mod snapshot;
+mod status;
+mod stored;
+mod ticks;
+mod undo;
 mod versions;
 
+#[cfg(feature = "simulation")]
+pub(crate) use command::{Ran, Source};
 pub use {
     audit::Job,
-    duties::{Status, Timers, View},
+    command::Caller,
+    duties::{Timers, View},
+    skips::{Pause, Skip},
+    status::Status,
 };
 
 use {
     crate::{
-        Build, Error, Shard, Stopped, Types,
-        build::{Effects, Program},
-        entry::{Batch, Encoded, Entry, Reply},
+        Build, Error, Frozen, Link, NamedPage, Shard, Stopped, Types,
+        entry::{Encoded, Entry, Reply},
         fingerprint::mix,
         messages::Exchange,
+        named::Named,
         outputs::{Outbox, Page},
         planted,
+        program::Program,
+        schedule::Schedule,
     },
     audit::{Audit, OwnDigests},
     bytes::Bytes,
-    core::fmt,
+    command::{Interruption, Witness},
+    core::{fmt, sync::atomic::AtomicU64},
     mosaik_primitives::Digest,
     repeats::Repeats,
     serde::{Deserialize, Serialize},
+    skips::{Paused, Skips},
     std::sync::{Arc, OnceLock},
+    ticks::Clocks,
+    undo::Undo,
     versions::Versions,
 };
 
@@ -45,9 +64,6 @@ pub struct Place {
     /// When that leader accepted the entry, in Unix milliseconds.
     pub time_ms: u64,
 }
-
-/// Sees each command that reaches the program, as its batch and its place in that batch.
-type Witness<'a> = &'a mut dyn FnMut(&Batch, usize, &Effects);
 
 /// The replicated state besides the program's.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -62,11 +78,16 @@ struct Ledger {
     audit: Audit,
     repeats: Repeats,
     outbox: Outbox,
-    /// A snapshot has these two only if the machine has shards, or has sent a command.
-    #[serde(skip)]
     shard: Shard,
-    #[serde(skip)]
     exchange: Exchange,
+    named: Named,
+    schedule: Schedule,
+    clocks: Clocks,
+    /// The lineage in which timers and leaders' tasks may run. Set only on servers.
+    lineage: Option<Digest>,
+    /// Whether a leader in that lineage has had tasks of the program.
+    has_tasks: bool,
+    skips: Skips,
 }
 
 /// What a member's process knows about itself.
@@ -85,6 +106,13 @@ struct Own {
     /// How often the log has had to be replaced by a snapshot.
     compactions: u64,
     digests: OwnDigests,
+    /// The positions of the commands that the operator wants skipped.
+    unwanted: Vec<u64>,
+    paused: Option<Paused>,
+    /// The position of the entry's next command.
+    position: u64,
+    /// The position of the command that is running, or 0.
+    running: Arc<AtomicU64>,
     /// Shared with the copies that are saved or hashed on other threads.
     stopped: Arc<OnceLock<Stopped>>,
 }
@@ -95,6 +123,7 @@ pub struct Replica {
     /// `None` until the machine has been founded.
     program: Option<Box<dyn Program>>,
     own: Own,
+    undo: Undo,
 }
 
 impl fmt::Debug for Replica {
@@ -122,8 +151,13 @@ impl Replica {
                 is_overruling: false,
                 compactions: 0,
                 digests: OwnDigests::default(),
+                unwanted: Vec::new(),
+                paused: None,
+                position: 0,
+                running: Arc::default(),
                 stopped: Arc::default(),
             },
+            undo: Undo::default(),
         }
     }
 
@@ -142,6 +176,20 @@ impl Replica {
         self
     }
 
+    /// Pauses before the commands at these positions, and proposes to skip them.
+    #[must_use]
+    pub fn skipping(mut self, positions: Vec<u64>) -> Self {
+        self.own.unwanted = positions;
+        self
+    }
+
+    /// Keeps the position of the running command in `running`, and 0 at other times.
+    #[must_use]
+    pub fn with_running(mut self, running: Arc<AtomicU64>) -> Self {
+        self.own.running = running;
+        self
+    }
+
     /// Returns why the member must stop. Call this after every other method, and when a [`Job`] ends.
     pub fn stopped(&mut self) -> Option<&Stopped> {
         if let Err(why) = self.compare_states() {
@@ -156,7 +204,18 @@ impl Replica {
 
     /// Applies a committed entry. Returns `None` once the member has stopped.
     pub fn apply(&mut self, entry: &[u8], place: Place) -> Option<Reply> {
-        self.apply_witnessed(entry, place, &mut |_, _, _| {})
+        let reply = self.apply_witnessed(entry, place, &mut |_| {})?;
+        Some(self.disclose(reply))
+    }
+
+    /// Hides outcomes while the other members could skip a command without this one's report.
+    pub(crate) fn disclose(&self, reply: Reply) -> Reply {
+        match reply {
+            Reply::Executed(..) if !self.is_current() && !planted("answers-while-absent") => {
+                Reply::Withheld
+            }
+            reply => reply,
+        }
     }
 
     pub(crate) fn apply_witnessed(
@@ -168,6 +227,15 @@ impl Replica {
         if self.own.stopped.get().is_some() {
             return None;
         }
+        if self.own.paused.is_none() {
+            self.undo.record(entry, place);
+        }
+        let applied = self.step(entry, place, witness);
+        let applied = applied.and_then(|reply| self.advance_checkpoint().map(|()| reply));
+        applied.map_err(|why| self.stop(why)).ok()
+    }
+
+    fn step(&mut self, entry: &[u8], place: Place, witness: Witness<'_>) -> Result<Reply, Stopped> {
         let ledger = &mut self.ledger;
         ledger.index += 1;
         if core::mem::replace(&mut ledger.term, place.term) != place.term {
@@ -175,14 +243,21 @@ impl Replica {
                 .into_iter()
                 .fold(ledger.era, mix);
         }
-        Entry::decode(entry)
-            .ok_or(Stopped::Format { what: "a command" })
-            .and_then(|entry| self.run(entry, place, witness))
-            .map_err(|why| self.stop(why))
-            .ok()
+        self.own.position = skips::first_position(ledger.index);
+        let entry = Entry::decode(entry).ok_or(Stopped::Format { what: "a command" })?;
+        match self.run(entry, place, witness) {
+            Ok(reply) => Ok(reply),
+            Err(Interruption::Paused) => Ok(Reply::Withheld),
+            Err(Interruption::Stopped(why)) => Err(why),
+        }
     }
 
-    fn run(&mut self, entry: Entry, place: Place, witness: Witness<'_>) -> Result<Reply, Stopped> {
+    fn run(
+        &mut self,
+        entry: Entry,
+        place: Place,
+        witness: Witness<'_>,
+    ) -> Result<Reply, Interruption> {
         let ledger = &mut self.ledger;
         match entry {
             Entry::Activate { era, .. }
@@ -190,20 +265,42 @@ impl Replica {
             | Entry::Destination { era, .. }
             | Entry::Stored { era, .. }
             | Entry::Exchange { era, .. }
+            | Entry::Tick { era, .. }
+            | Entry::Resume { era, .. }
+            | Entry::Published { era, .. }
+            | Entry::Absent { era, .. }
+            | Entry::Panicked { era, .. }
+            | Entry::Skip { era, .. }
                 if era != ledger.era && !planted("ignores-eras") =>
             {
                 return Ok(Reply::Stale);
             }
+            Entry::Statement(statement) => {
+                let process = (statement.member, statement.process);
+                ledger.skips.note_statement(process, ledger.index);
+                ledger.versions.note(statement, ledger.index);
+                self.note_own_statement();
+            }
+            Entry::Mark {
+                subject, voters, ..
+            } => self.mark(subject, voters)?,
+            Entry::Vote {
+                mark,
+                member,
+                digest,
+            } => self.vote(mark, member, digest)?,
+            Entry::Panicked {
+                process, failure, ..
+            } => self.note_report(process, *failure, place, witness)?,
+            Entry::Skip { position, .. } => self.skip_by_order(position, place, witness)?,
+            // A paused member reads on only to learn what becomes of its command.
+            _ if self.own.paused.is_some() => return Err(Interruption::Paused),
             Entry::Found { types, state } => self.found(types, &state, Shard::default())?,
             Entry::FoundShard {
                 types,
                 state,
                 shard,
             } => self.found(types, &state, shard)?,
-            Entry::Statement(statement) => {
-                ledger.versions.note(statement, ledger.index);
-                self.note_own_statement();
-            }
             Entry::RollCall => return Ok(Reply::Roll(ledger.versions.call_roll(ledger.index))),
             Entry::Activate {
                 roll,
@@ -211,7 +308,7 @@ impl Replica {
                 voters,
                 ..
             } => match ledger.versions.agreed(version, roll, &voters) {
-                Ok(Some(types)) => self.activate(types)?,
+                Ok(Some(types)) => return self.activate(types),
                 Ok(None) => {}
                 Err(why) => return Ok(Reply::NotActivated(why)),
             },
@@ -225,14 +322,6 @@ impl Replica {
                 return self.execute(&batch, usize::MAX, place, witness);
             }
             Entry::Lead => {}
-            Entry::Mark {
-                subject, voters, ..
-            } => self.mark(subject, voters)?,
-            Entry::Vote {
-                mark,
-                member,
-                digest,
-            } => self.vote(mark, member, digest)?,
             Entry::Destination { is_topic, .. } => ledger.outbox.is_for_topic = is_topic,
             Entry::Stored { count, .. } => {
                 let count = count + u64::from(planted("drops-unstored-outputs"));
@@ -249,6 +338,17 @@ impl Replica {
                 }
                 return self.deliver(types, deliveries, place, witness);
             }
+            Entry::Tick {
+                member,
+                clock_ms,
+                voters,
+                ..
+            } => self.tick(member, clock_ms, &voters, place, witness)?,
+            Entry::Resume {
+                lineage, has_tasks, ..
+            } => (ledger.lineage, ledger.has_tasks) = (Some(lineage), has_tasks),
+            Entry::Published { name, link, .. } => ledger.named.remove_upto(&name, link),
+            Entry::Absent { members, .. } => ledger.skips.absent.extend(members),
         }
         Ok(Reply::Done)
     }
@@ -273,21 +373,24 @@ impl Replica {
         Ok(())
     }
 
-    fn activate(&mut self, types: Types) -> Result<(), Stopped> {
-        let (Some(program), Some(active)) = (&mut self.program, self.ledger.versions.active())
-        else {
-            return Ok(());
+    fn activate(&mut self, types: Types) -> Result<Reply, Interruption> {
+        let Some(active) = self.ledger.versions.active().map(Types::version) else {
+            return Ok(Reply::Done);
         };
         self.own.build.check_runs(types.version())?;
-        for version in active.version() + 1..=types.version() {
-            program.upgrade(version);
+        let upgraded = self.guarded(None, |program| {
+            (active + 1..=types.version()).for_each(|version| program.upgrade(version));
+            program.adopt(&types)
+        })?;
+        if let Err(skipped) = upgraded {
+            let location = skipped.location;
+            return Ok(Reply::NotActivated(Error::Skipped { location }));
         }
-        program.adopt(&types)?;
         self.ledger.versions.activate(types);
         self.ledger.audit.note_change(0);
         // A later build may lack the earlier versions, and so must not find them in a log.
         self.own.compactions += u64::from(!planted("keeps-old-log"));
-        Ok(())
+        Ok(Reply::Done)
     }
 
     /// Notes whether the state has a statement of this process. From then on, the member has
@@ -304,18 +407,42 @@ impl Replica {
         own.stated = Some((own.stated.map_or(index, |(first, _)| first), roll));
     }
 
-    /// Answers a query, or returns `None` if that is not in the active version.
-    pub fn query(&self, query: &Encoded) -> Result<Option<Bytes>, Error> {
-        let is_active = self.status().serving()?.id() == query.types;
-        let program = self.program.as_ref().filter(|_| is_active);
-        program
-            .map(|program| program.query(&query.bytes))
-            .transpose()
+    /// Returns the program, or `None` unless `types` is the active version.
+    fn program_of(&self, types: u64) -> Result<Option<&dyn Program>, Error> {
+        let is_active = self.serving()?.id() == types;
+        Ok(self.program.as_deref().filter(|_| is_active))
+    }
+
+    /// Answers the query of a service, or returns `None` if the query is not in the active version.
+    pub fn query(&self, query: &Encoded, sender: Option<&str>) -> Result<Option<Bytes>, Error> {
+        let answer = |program: &dyn Program| program.query(&query.bytes, sender, self.ledger.shard);
+        self.program_of(query.types)?.map(answer).transpose()
+    }
+
+    /// Returns a copy for queries in the version `types`, if that is active and the machine offers one.
+    pub fn freeze_for_queries(&self, types: u64) -> Result<Option<Frozen>, Error> {
+        let copy = self.program_of(types)?.and_then(Program::freeze);
+        Ok(copy.map(|copy| Frozen(copy.into(), self.ledger.shard)))
+    }
+
+    /// Returns the machine's own gauges, or none while the member does not serve.
+    pub fn gauges(&self) -> Vec<(&'static str, f64)> {
+        let program = self.program.as_deref().filter(|_| self.serving().is_ok());
+        program.map_or_default(Program::gauges)
+    }
+
+    /// Returns the outputs of this name for a topic whose last link from this shard is `last`.
+    pub fn named_outputs(&self, name: &str, last: Link) -> Result<NamedPage, Error> {
+        self.serving()?;
+        let Ledger {
+            named, versions, ..
+        } = &self.ledger;
+        Ok(named.page(name, last, versions.all()))
     }
 
     /// Returns the outputs after the first `count`, or from the oldest that this replica has.
     pub fn outputs(&self, count: u64) -> Result<Page, Error> {
-        self.status().serving()?;
+        self.serving()?;
         let (start, outputs) = self.ledger.outbox.page(count);
         let mut types = self.ledger.versions.all().to_vec();
         types.retain(|types| {
@@ -338,7 +465,7 @@ impl Replica {
         roll: u64,
         voters: Vec<Digest>,
     ) -> Result<Option<Entry>, Error> {
-        self.status().serving()?;
+        self.serving()?;
         let agreed = self.ledger.versions.agreed(version, roll, &voters)?;
         Ok(agreed.map(|_| Entry::Activate {
             era: self.ledger.era,
@@ -348,10 +475,11 @@ impl Replica {
         }))
     }
 
-    /// Returns the program's machine, once that has been founded.
+    /// Returns the program's machine, once that has been founded, and unless a panic has torn it.
     #[cfg(feature = "simulation")]
     pub(crate) fn machine(&self) -> Option<&dyn core::any::Any> {
-        Some(self.program.as_ref()?.machine())
+        let program = self.program.as_ref().filter(|_| self.own.paused.is_none());
+        Some(program?.machine())
     }
 
     /// Hashes the program's state, once that has been founded.

@@ -176,6 +176,10 @@ impl Repeats {
         timed.expire(now);
     }
 
+    pub(super) fn ids_bytes(&self) -> u64 {
+        self.timed.as_ref().map_or(0, Ids::memory_bytes)
+    }
+
     pub(super) fn takes_ids(&self) -> bool {
         !self.timed.as_ref().is_some_and(Ids::is_full)
     }

@@ -2,17 +2,16 @@
 //! every build that runs that version reads it.
 
 use {
-    super::{Ledger, Replica, audit::OwnDigests},
-    crate::{Shard, Stopped, planted},
+    super::{Ledger, Replica, audit::OwnDigests, stored, undo::Undo},
+    crate::{Stopped, fingerprint::mix, planted, program::Program},
+    bytes::Bytes,
     mosaik_state::ids::Ids,
     std::io::{self, Write},
 };
 
 /// Precedes the ledger, the state's fingerprint, and the state. Another format needs another prefix.
-const PREFIX: &[u8] = b"mosaik machine 2\0";
-/// Like [`PREFIX`], but the shard and its messages come first.
-const SHARD_PREFIX: &[u8] = b"mosaik machine 3\0";
-/// Precedes the timed ids, which one of the other formats follows.
+const PREFIX: &[u8] = b"mosaik machine 5\0";
+/// Precedes the timed ids, which the other prefix follows.
 const IDS_PREFIX: &[u8] = b"mosaik machine 4\0";
 
 /// Returns the ledger, the state's fingerprint, and the state.
@@ -21,16 +20,11 @@ fn decode(snapshot: &[u8]) -> Option<(Ledger, u64, &[u8])> {
         Some(mut rest) => (Some(Ids::read(&mut rest).ok()?), rest),
         None => (None, snapshot),
     };
-    let ((shard, exchange), head) = match snapshot.strip_prefix(SHARD_PREFIX) {
+    let (mut ledger, rest): (Ledger, _) = match snapshot.strip_prefix(PREFIX) {
         Some(rest) => postcard::take_from_bytes(rest).ok()?,
-        None => (Default::default(), snapshot.strip_prefix(PREFIX)?),
+        None => stored::decode(snapshot)?,
     };
-    let ((ledger, fingerprint), state) = postcard::take_from_bytes(head).ok()?;
-    let mut ledger = Ledger {
-        shard,
-        exchange,
-        ..ledger
-    };
+    let (fingerprint, state) = postcard::take_from_bytes(rest).ok()?;
     ledger.repeats.timed = timed;
     Some((ledger, fingerprint, state))
 }
@@ -38,10 +32,12 @@ fn decode(snapshot: &[u8]) -> Option<(Ledger, u64, &[u8])> {
 impl Replica {
     /// Returns a copy to save on another thread, if the machine offers one.
     pub fn freeze(&self) -> Option<Self> {
+        let program = self.program.as_ref().filter(|_| self.own.paused.is_none());
         Some(Self {
-            program: Some(self.program.as_ref()?.freeze()?),
+            program: Some(program?.freeze()?),
             ledger: self.ledger.clone(),
             own: self.own.clone(),
+            undo: Undo::default(),
         })
     }
 
@@ -54,28 +50,22 @@ impl Replica {
         if self.ledger.audit.disputed().is_some() && !planted("saves-disputed") {
             return Err(io::Error::other("the members' digests differ"));
         }
+        if self.own.paused.is_some() && !planted("saves-while-paused") {
+            return Err(io::Error::other("the machine is paused at a command"));
+        }
         // A group that only asks whether the machine can be saved fails this first write.
         if let Some(timed) = &self.ledger.repeats.timed {
             out.write_all(IDS_PREFIX)?;
             timed.queue().write(out)?;
         }
-        let Ledger {
-            shard, exchange, ..
-        } = &self.ledger;
-        if *shard == Shard::default() && exchange.pairs.is_empty() {
-            out.write_all(PREFIX)?;
-        } else {
-            out.write_all(SHARD_PREFIX)?;
-            out.write_all(&postcard::to_stdvec(&(shard, exchange)).map_err(io::Error::other)?)?;
-        }
-        let saved = self.program.as_ref().map(|program| program.save());
-        let saved = saved.transpose().map_err(|why| {
+        out.write_all(PREFIX)?;
+        let save = |program: &dyn Program| Ok((program.save()?, program.fingerprint()?.hash));
+        let saved = self.program.as_deref().map(save);
+        let saved = saved.transpose().map_err(|why: Stopped| {
             self.stop(why.clone());
             io::Error::other(why)
         })?;
-        let (state, fingerprint) = saved.map_or_else(Default::default, |(state, fingerprint)| {
-            (state, fingerprint.hash)
-        });
+        let (state, fingerprint) = saved.unwrap_or_default();
         let head = postcard::to_stdvec(&(&self.ledger, fingerprint));
         out.write_all(&head.map_err(io::Error::other)?)?;
         out.write_all(&state)
@@ -93,6 +83,12 @@ impl Replica {
             what: "the snapshot",
         })?;
         (self.program, self.own.digests) = (None, OwnDigests::default());
+        self.undo = Undo::default();
+        if self.own.paused.take().is_some() && !planted("keeps-its-report") {
+            // The snapshot may have the effects of the command, so this member's report about that
+            // command must not count for what the member shows from now on.
+            (self.own.process, self.own.stated) = (mix(self.own.process, ledger.index), None);
+        }
         if let Some(active) = ledger.versions.active() {
             self.check_shard(ledger.shard)?;
             let program = self.own.build.open(active, state)?;
@@ -104,7 +100,7 @@ impl Replica {
                     reason: "the snapshot has values that this build's types lose".to_owned(),
                 });
             }
-            (self.program, self.own.digests.parts) = (Some(program), restored.parts);
+            (self.program, self.own.digests.size) = (Some(program), (&restored).into());
         }
         // The log of a starting member may still have an earlier version: its last process may have
         // saved this snapshot after the activation, and ended before it had compacted the log.
@@ -113,6 +109,6 @@ impl Replica {
         }
         self.ledger = ledger;
         self.note_own_statement();
-        Ok(())
+        self.checkpoint_with(|_| Ok(Bytes::copy_from_slice(state)))
     }
 }

@@ -1,7 +1,11 @@
 //! [`Versions`]: the versions that have been active, and those that the members can run.
 
 use {
-    crate::{Error, Types, entry::Statement, planted},
+    crate::{
+        Error, Types,
+        entry::{Process, Statement},
+        planted,
+    },
     mosaik_primitives::{Digest, ShortFmtExt},
     serde::{Deserialize, Serialize},
     std::collections::BTreeMap,
@@ -45,6 +49,12 @@ impl Versions {
 
     pub(super) fn statement(&self, member: &Digest) -> Option<&Statement> {
         self.statements.get(member).map(|(_, statement)| statement)
+    }
+
+    /// Returns the process that has made each member's latest statement.
+    pub(super) fn processes(&self) -> impl Iterator<Item = Process> {
+        let statements = self.statements.values();
+        statements.map(|(_, statement)| (statement.member, statement.process))
     }
 
     /// Returns the index and the roll call of a member's statement, if `process` has made it.

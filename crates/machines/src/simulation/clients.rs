@@ -13,6 +13,7 @@ use {
     core::time::Duration,
     mosaik_primitives::backoff::Backoff,
     mosaik_state::request::{self, Input, Refusal, Repeat, Session, Step, Timeouts},
+    std::rc::Rc,
 };
 
 /// Shorter than the library's, so that requests also fail within a run.
@@ -31,6 +32,7 @@ struct Call {
     /// Identifies the command to the oracle. Calls with an id can share one.
     tag: usize,
     has_id: bool,
+    sender: Option<Rc<str>>,
     command: Command,
 }
 
@@ -92,6 +94,7 @@ impl World<'_> {
         let pause = Duration::from_secs(count) / self.settings.rate;
         let pause = pause.mul_f64(0.5 + self.random.below(101) as f64 / 100.0);
         self.queue.after(pause, Event::Commands);
+        self.send_query()?;
         // Clients are upgraded before, with and after the members.
         let releases = self.releases[..=self.upgrade.target].iter().rev();
         let releases = releases.filter(|it| !it.sources.is_empty()).take(2);
@@ -102,13 +105,15 @@ impl World<'_> {
         let sources = &self.random.pick(&releases).sources;
         for _ in 0..count {
             let has_id = self.random.chance(0.2);
-            let (key, command) = self.random.pick(sources)(&mut self.random);
+            let source = self.random.pick(sources);
+            let (key, command) = (source.generate)(&mut self.random);
             if key.is_some_and(|key| Shard::of(&key, self.shard.count) != self.shard) {
                 continue;
             }
             let call = Call {
                 tag: self.oracle.new_command(),
                 has_id,
+                sender: source.sender.clone(),
                 command,
             };
             self.clients[client].waiting.push(call);
@@ -116,12 +121,34 @@ impl World<'_> {
         self.begin_batch(client)
     }
 
+    /// Asks a random member one of its own build's queries.
+    fn send_query(&mut self) -> Checked {
+        if self
+            .releases
+            .iter()
+            .all(|release| release.queries.is_empty())
+        {
+            return Ok(());
+        }
+        let node = self.random.index(self.members.len());
+        if let Some(process) = &self.members[node].process
+            && let Some(active) = process.online()
+            && let queries @ [_, ..] = &self.releases[process.release].queries[..]
+        {
+            let ask = self.random.pick(queries);
+            self.report.queries += u64::from(ask(&mut self.random, &process.replica, active)?);
+        }
+        Ok(())
+    }
+
     fn begin_batch(&mut self, nth: usize) -> Checked {
         let client = &mut self.clients[nth];
         if client.batch.is_some() || client.waiting.is_empty() {
             return Ok(());
         }
-        let count = client.waiting.len().min(MAX_BATCH);
+        let calls = client.waiting.iter().take(MAX_BATCH);
+        let sender = &client.waiting[0].sender;
+        let count = calls.take_while(|call| call.sender == *sender).count();
         client.batch = Some(Batch {
             calls: client.waiting.drain(..count).collect(),
             attempts: request::Client::new(TIMEOUTS),
@@ -215,6 +242,7 @@ impl World<'_> {
             pending: Pending(nth, client.step),
             types: active.id(),
             turn,
+            sender: batch.calls[0].sender.as_deref().map(str::to_owned),
             orders: orders.collect(),
         };
         if let Some(delay) = self.transit() {

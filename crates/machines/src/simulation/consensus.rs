@@ -3,6 +3,7 @@
 use {
     super::{
         Promise,
+        clocks::MAX_SKEW_MS,
         disk::Record,
         member::{Happening, Process, Synced, instant, node_of},
         report::{Broken, Checked},
@@ -217,7 +218,9 @@ impl World<'_> {
                 time_ms: commands.time.0,
             };
             for command in commands.iter() {
-                let reply = self.oracle.apply(process, &command, place)?;
+                let latest_ms = self.true_time_ms() + MAX_SKEW_MS;
+                let reply = self.oracle.apply(process, &command, place, latest_ms)?;
+                let reply = process.replica.disclose(reply);
                 if process.replies.len() == MAX_REPLIES {
                     process.replies.pop_front();
                 }

@@ -3,13 +3,15 @@
 use {
     super::{
         consensus::Waiter,
-        member::{Happening, Process},
+        member::{Happening, Process, key},
         phases::Phase,
         report::Checked,
         world::World,
     },
     crate::{Timers, View},
     core::time::Duration,
+    mosaik_primitives::Digest,
+    mosaik_protocol::consensus::Input,
 };
 
 /// How often a busy replica is asked for its duties.
@@ -22,11 +24,17 @@ pub(super) struct Duties {
     pub(super) pending: usize,
     pub(super) is_due: bool,
     has_timer: bool,
+    /// When the next [`Happening::Alarm`] comes.
+    alarm: Option<Duration>,
 }
 
 impl Duties {
     pub(super) const fn ring(&mut self) {
         (self.has_timer, self.is_due) = (false, true);
+    }
+
+    pub(super) const fn ring_alarm(&mut self) {
+        (self.alarm, self.is_due) = (None, true);
     }
 }
 
@@ -64,8 +72,12 @@ impl World<'_> {
         }
         self.topic.noted = self.topic.noted.max(status.outputs - status.held_outputs);
         process.tasks.show(&status);
+        let has_wrong_clock = status.clock_offset_ms.is_some();
+        if has_wrong_clock && process.status.clock_offset_ms.is_none() && process.leads.is_some() {
+            process.inbox.push_back(Input::Transfer(None));
+        }
         (process.status, process.duties.is_due) = (status, true);
-        Ok(())
+        self.check_pause(process)
     }
 
     fn review_era(&mut self, process: &mut Process) {
@@ -86,9 +98,17 @@ impl World<'_> {
 
     fn propose_duties(&mut self, process: &mut Process) {
         process.duties.is_due = false;
+        // Timers end with the clients and the tasks, because they may set each other for ever.
+        let is_draining = matches!(self.phase, Phase::Draining(_));
+        let time_ms = self.clock_ms(process) * u64::from(!is_draining);
         if process.leader.is_some() {
+            let peers = (0..process.links.len()).filter(|peer| process.links[*peer]);
             let view = View {
                 now: self.now().saturating_sub(process.started),
+                time_ms,
+                peers: peers.map(|peer| Digest::from_bytes(key(peer).0)).collect(),
+                lineage: self.habits.has_topic.then(|| Digest::hash(b"lineage")),
+                has_tasks: !self.releases[process.release].tasks.is_empty(),
                 leads: process.leads,
                 voters: process.voters.clone(),
                 has_topic: self.habits.has_topic,
@@ -97,6 +117,15 @@ impl World<'_> {
             for entry in process.replica.duties(&view, &mut process.duties.timers) {
                 process.duties.pending += 1;
                 process.propose(entry.encode(), Waiter::Duty);
+            }
+        }
+        if let Some(due_ms) = process.status.next_timer_ms.filter(|_| !is_draining) {
+            let left = due_ms.checked_sub(time_ms).filter(|left| *left > 0);
+            let delay = left.map_or(INTERVAL, |left| Duration::from_millis(left.min(60_000)));
+            let at = self.now() + delay;
+            if process.duties.alarm.is_none_or(|set| at < set) {
+                process.duties.alarm = Some(at);
+                self.later(process, delay, Happening::Alarm);
             }
         }
         // A proposal can end without changing the status, so its timer outlasts it.

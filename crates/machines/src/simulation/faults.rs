@@ -18,6 +18,7 @@ pub(super) enum Remedy {
     Resume(usize),
     Reunite,
     StopLosing,
+    SetClock,
 }
 
 impl World<'_> {
@@ -29,6 +30,9 @@ impl World<'_> {
         let pause = self.random.millis(300..3_000);
         self.queue.after(pause, Event::Fault);
         self.report.faults += 1;
+        if self.oracle.timers.next_ms().is_some() && self.random.chance(0.25) {
+            return self.break_clock();
+        }
         let node = self.victim();
         match self.random.below(16) {
             0 => (0..self.members.len()).for_each(|node| self.crash_for_a_while(node)),
@@ -93,7 +97,7 @@ impl World<'_> {
         self.remedy_later(Remedy::Start(node));
     }
 
-    fn remedy_later(&mut self, remedy: Remedy) {
+    pub(super) fn remedy_later(&mut self, remedy: Remedy) {
         let longest = *self.random.pick(&[300, 1_500, 1_500, 4_000]);
         let delay = self.random.millis(10..longest);
         self.queue.after(delay, Event::Remedy(remedy));
@@ -108,13 +112,14 @@ impl World<'_> {
                 self.review_links();
             }
             Remedy::StopLosing => self.network.is_lossy = false,
+            Remedy::SetClock => self.set_clock_error(0),
         }
         Ok(())
     }
 
     pub(super) fn end_faults(&mut self) -> Checked {
         let each = (0..self.members.len()).flat_map(|it| [Remedy::Start(it), Remedy::Resume(it)]);
-        each.chain([Remedy::Reunite, Remedy::StopLosing])
+        each.chain([Remedy::Reunite, Remedy::StopLosing, Remedy::SetClock])
             .try_for_each(|remedy| self.remedy(remedy))
     }
 }

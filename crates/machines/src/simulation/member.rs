@@ -3,6 +3,7 @@
 use {
     super::{
         Promise,
+        clocks::MAX_SKEW_MS,
         consensus::{Reading, Waiter},
         disk::{Disk, Snapshot},
         duties::Duties,
@@ -17,10 +18,7 @@ use {
     crate::{Encoded, Error, Job, Replica, Reply, Status, Types},
     bytes::Bytes,
     core::{fmt, time::Duration},
-    mosaik_primitives::{
-        Digest,
-        time::{Instant, UnixMillis},
-    },
+    mosaik_primitives::{Digest, time::Instant},
     mosaik_protocol::consensus::{
         Config, Core, GroupKeyId, Input, LogIndex, PeerKey, Position, Token,
     },
@@ -32,8 +30,6 @@ use {
 
 /// Shorter than the library's default, so that a short run has many terms.
 const ELECTION_TIMEOUT: Duration = Duration::from_millis(500);
-/// The Unix time at which every run begins.
-const BEGINNING_MS: u64 = 1_700_000_000_000;
 
 #[derive(Default)]
 pub(super) struct Member {
@@ -50,6 +46,8 @@ pub(super) struct Process {
     pub(super) life: u64,
     pub(super) release: usize,
     pub(super) started: Duration,
+    /// By how much the clock is ahead, even if it counts as correct.
+    pub(super) skew_ms: u64,
     /// While the process is paused, what has happened meanwhile.
     pub(super) backlog: Option<Vec<Happening>>,
 
@@ -75,6 +73,10 @@ pub(super) struct Process {
     pub(super) status: Status,
     /// Whether the replica or the leader may have changed since `status` was read.
     pub(super) has_changed: bool,
+    /// Since when the replica has been paused at a command.
+    pub(super) paused_at: Option<Duration>,
+    /// The positions of the commands that this process was ordered to skip.
+    pub(super) unwanted: Vec<u64>,
 
     /// The era in which the leader's tasks run.
     pub(super) era: Option<u64>,
@@ -105,7 +107,11 @@ pub(super) enum Happening {
     TakeSnapshot,
     Job(Job),
     Duties,
-    /// An entry with other shards' messages.
+    /// The earliest timer may be due.
+    Alarm,
+    /// The clock has been set.
+    Clock,
+    /// An entry whose result nobody waits for.
     Propose(Bytes),
     Request(Request),
     ReadOutputs,
@@ -222,20 +228,16 @@ impl World<'_> {
             self.builds[release].clone(),
             Digest::from_bytes(key(node).0),
         );
-        let clock = UnixMillis(BEGINNING_MS + now.as_millis() as u64 + self.random.below(1_000));
         let peers = (0..self.members.len()).filter(|peer| *peer != node);
         let mut process = Box::new(Process {
             node,
             life,
             release,
             started: now,
+            skew_ms: self.random.below(MAX_SKEW_MS),
             backlog: None,
             core,
-            inbox: [
-                Input::Clock(clock),
-                Input::Discovered(peers.map(key).collect()),
-            ]
-            .into(),
+            inbox: [Input::Discovered(peers.map(key).collect())].into(),
             tick_at: None,
             synced_at: now,
             links: vec![false; self.members.len()],
@@ -246,11 +248,14 @@ impl World<'_> {
             proposals: BTreeMap::new(),
             reads: BTreeMap::new(),
             replica: Replica::new(build, id, life, &format!("member {}", node + 1))
-                .of_shard(self.shard),
+                .of_shard(self.shard)
+                .skipping(self.unwanted.clone()),
             applied: LogIndex::ZERO,
             replies: VecDeque::new(),
             status: Status::default(),
             has_changed: true,
+            paused_at: None,
+            unwanted: self.unwanted.clone(),
             era: None,
             duties: Duties::default(),
             snapshots: Snapshots::default(),
@@ -261,6 +266,7 @@ impl World<'_> {
         if let Some(snapshot) = snapshot {
             self.load(&mut process, &snapshot)?;
         }
+        self.read_clock(&mut process);
         process.read_leadership();
         self.execute(&mut process, &mut outputs)?;
         self.drive(&mut process)?;
@@ -312,12 +318,14 @@ impl World<'_> {
                 process.has_changed = true;
             }
             Happening::Duties => process.duties.ring(),
+            Happening::Alarm => process.duties.ring_alarm(),
+            Happening::Clock => self.read_clock(process),
             Happening::Propose(entry) => process.propose(entry, Waiter::Nobody),
             Happening::Request(request) => self.serve(process, request),
             Happening::ReadOutputs => process.read(Reading::Reader),
             Happening::Activation(activation) => self.activate(process, activation)?,
             Happening::Slept(answer) => answer.give(()),
-            Happening::Query(query, answer) => answer.give(process.replica.query(&query)),
+            Happening::Query(query, answer) => answer.give(process.replica.query(&query, None)),
             Happening::RestartTask(run, nth) => process.tasks.restart(run, nth, process.era),
             Happening::Stored(run, stored) => self.exported(process, run, stored),
             Happening::MayNote(run) => process.export.may_note(run),

@@ -25,17 +25,21 @@
 //! members share one process, and a run takes milliseconds. A machine that reads the date, or an
 //! environment variable, therefore gets the same value on all of them.
 //!
-//! The simulation leaves out clients' queries, credentials, merges of forks, and restores from backups.
+//! If the machine has timers, one member's clock is sometimes wrong, and all clocks leap forward to
+//! distant timers. The simulation leaves out grants, merges of forks, and restores from backups.
 
 mod clients;
+mod clocks;
 mod consensus;
 mod disk;
 mod duties;
 mod export;
 mod faults;
 mod member;
+mod named;
 mod network;
 mod oracle;
+mod pauses;
 mod phases;
 mod queue;
 mod random;
@@ -95,6 +99,7 @@ impl<M: Machine> Simulation<M> {
                 rate: 20,
                 has_faults: true,
                 shards: 1,
+                allows_panics: false,
             },
             machine: PhantomData,
         }
@@ -116,22 +121,55 @@ impl<M: Machine> Simulation<M> {
 
     /// Adds a source of the commands that clients send. Each command comes from a random source.
     ///
-    /// Clients send commands in batches, give some of them ids, and send some of those again.
-    pub fn commands(mut self, command: impl Fn(&mut Random) -> M::Command + 'static) -> Self {
-        self.releases[0].add_commands(move |random| (None, command(random)));
+    /// Clients send commands in batches, give some of them ids, and send some of those again. A
+    /// command goes to the shard of its [key](Machine::key), or else to every shard at the full rate.
+    pub fn commands(self, source: impl Fn(&mut Random) -> M::Command + 'static) -> Self {
+        self.add_commands(None, source)
+    }
+
+    /// Like [`commands`](Self::commands), for the commands of the service `sender`.
+    pub fn commands_from(
+        self,
+        sender: &str,
+        source: impl Fn(&mut Random) -> M::Command + 'static,
+    ) -> Self {
+        self.add_commands(Some(sender), source)
+    }
+
+    fn add_commands(
+        mut self,
+        sender: Option<&str>,
+        source: impl Fn(&mut Random) -> M::Command + 'static,
+    ) -> Self {
+        self.releases[0].add_commands(sender, move |random| {
+            let command = source(random);
+            (M::key(&command).map(str::to_owned), command)
+        });
         self
     }
 
     /// Like [`commands`](Self::commands), for a source that also returns the key of each command's
-    /// shard. The commands of other sources go to every shard, each at the full rate.
+    /// shard.
     pub fn commands_with_keys(
         mut self,
         source: impl Fn(&mut Random) -> (String, M::Command) + 'static,
     ) -> Self {
-        self.releases[0].add_commands(move |random| {
+        self.releases[0].add_commands(None, move |random| {
             let (key, command) = source(random);
             (Some(key), command)
         });
+        self
+    }
+
+    /// Adds a source of the queries of the service `sender`, and a condition on their answers. A
+    /// query that panics fails the run.
+    pub fn queries(
+        mut self,
+        sender: Option<&str>,
+        source: impl Fn(&mut Random) -> M::Query + 'static,
+        check: impl Fn(&M::Query, &M::Answer) -> Result<(), String> + 'static,
+    ) -> Self {
+        self.releases[0].add_queries::<M>(sender, source, check);
         self
     }
 
@@ -165,7 +203,7 @@ impl<M: Machine> Simulation<M> {
     /// Members restart as `next` one at a time, and some go back with a snapshot that it has written.
     /// Once all run `next`, its version is activated. Clients of both builds send commands meanwhile.
     ///
-    /// `next` brings its own tasks, commands and invariants. Its duration, rate, shards and faults are ignored.
+    /// `next` brings its own tasks, commands and invariants. Its other settings are ignored.
     pub fn upgrade_to<N: Machine>(mut self, next: Simulation<N>) -> Self {
         self.releases.extend(next.releases);
         self
@@ -181,6 +219,13 @@ impl<M: Machine> Simulation<M> {
     /// Sets how many commands all clients together send in a virtual second, on average. Default: 20.
     pub const fn with_rate(mut self, commands_per_second: u32) -> Self {
         self.settings.rate = commands_per_second;
+        self
+    }
+
+    /// Lets commands with a caller panic, so that the members skip them. Otherwise any panic fails
+    /// the run. If a crash has kept a member from reporting, an operator orders the skip.
+    pub const fn with_panics(mut self) -> Self {
+        self.settings.allows_panics = true;
         self
     }
 

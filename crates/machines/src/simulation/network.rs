@@ -37,6 +37,7 @@ impl Process {
                 Input::LinkDown
             };
             self.inbox.push_back(input(key(peer)));
+            self.duties.is_due = true;
         }
     }
 }

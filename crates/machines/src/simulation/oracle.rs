@@ -9,20 +9,53 @@ use {
         report::{Broken, Checked},
     },
     crate::{
-        Batch, Encoded, Error, Origin, Output, Place, Reply, Types,
-        build::Effects,
+        Encoded, Error, Keyed, Output, Place, Reply, Skipped, Types,
+        context::{Effect, Hashed},
         fingerprint::mix,
+        messages::{Kind, Message},
         outputs::{MAX_BYTES, MAX_OUTPUTS},
+        program::Applied,
+        replica::{Ran, Source},
     },
     bytes::Bytes,
     mosaik_state::topics::Turn,
     std::collections::BTreeMap,
+    timers::Timers,
 };
 
+mod timers;
+
 /// An outcome or an output. Equal values can have different bytes, as a `HashMap` has.
-struct Value {
+pub(super) struct Value {
     encoded: Encoded,
     fingerprint: u64,
+}
+
+impl Value {
+    fn new(types: u64, Hashed { bytes, fingerprint }: Hashed) -> Self {
+        Self {
+            encoded: Encoded { types, bytes },
+            fingerprint,
+        }
+    }
+}
+
+/// Where a command has come from.
+enum Author {
+    /// Has the command's tag.
+    Client(usize),
+    /// Has the task's era.
+    Leader(u64),
+    Shard(u32, Kind),
+    Timer(u128),
+}
+
+/// A command, which counts unless the member pauses later in the same entry.
+struct Record {
+    author: Author,
+    place: Place,
+    command: Encoded,
+    result: Result<Applied, Skipped>,
 }
 
 /// What has become of a client's command.
@@ -45,9 +78,13 @@ pub(super) struct Oracle<'a> {
     /// The term in which each era's tasks were started.
     terms: BTreeMap<u64, u64>,
     outputs: Vec<Value>,
-    /// The commands for other shards, and from them, by those shards' indices.
-    pub(super) sent: BTreeMap<u32, Vec<Encoded>>,
-    pub(super) received: BTreeMap<u32, Vec<Encoded>>,
+    /// The named outputs, with their keys.
+    pub(super) named: BTreeMap<&'static str, Vec<(Bytes, Value)>>,
+    /// The messages for other shards, and from them, by those shards' indices.
+    pub(super) sent: BTreeMap<u32, Vec<Message>>,
+    pub(super) received: BTreeMap<u32, Vec<Message>>,
+    pub(super) timers: Timers,
+    pub(super) skips: u64,
     pub(super) client_commands: u64,
     pub(super) leader_commands: u64,
 }
@@ -60,13 +97,9 @@ fn hash_reply(reply: &Reply) -> u64 {
         Reply::NotActivated(_) => 4,
         Reply::OtherVersion => 5,
         Reply::Forgotten(_) => 6,
+        Reply::Withheld => 8,
         Reply::Executed(outcomes, _) => outcomes.iter().fold(7, |hash, outcome| {
-            mix(
-                hash,
-                outcome
-                    .as_ref()
-                    .map_or_else(|why| *why as u64, |it| it.types),
-            )
+            mix(hash, outcome.as_ref().map_or(0, |outcome| outcome.types))
         }),
     }
 }
@@ -101,35 +134,37 @@ impl<'a> Oracle<'a> {
         self.outputs.len() as u64
     }
 
-    /// Applies an entry to a process's replica, and checks its effects.
+    /// Applies an entry to a process's replica, and checks its effects. No correct clock has passed
+    /// `latest_ms`.
     pub(super) fn apply(
         &mut self,
         process: &mut Process,
         entry: &[u8],
         place: Place,
+        latest_ms: u64,
     ) -> Checked<Reply> {
         let (name, index) = (process.name(), process.replica.index() + 1);
         let first = self.entries.get(index as usize - 1).copied();
-        let (mut hash, mut has_run, mut recorded) = (0, false, Ok(()));
-        let mut witness = |batch: &Batch, nth: usize, effects: &Effects| {
-            has_run = true;
-            hash = mix(mix(hash, nth as u64), effects.fingerprint);
-            hash = effects
-                .outputs
-                .iter()
-                .fold(hash, |hash, it| mix(hash, it.1));
-            let messages = effects.messages.iter();
-            hash = messages.fold(hash, |hash, (to, _, fingerprint)| {
-                mix(mix(hash, (*to).into()), *fingerprint)
+        let (mut hash, mut records) = (0, Vec::new());
+        let mut witness = |ran: &Ran<'_>| {
+            hash = ran.result.as_ref().map_or(mix(hash, 1), |applied| {
+                let effects = applied.effects.iter().map(Effect::fingerprint);
+                effects.fold(mix(hash, applied.outcome.fingerprint), mix)
             });
-            if first.is_none() && recorded.is_ok() {
-                recorded = self.record(batch, nth, effects, place);
+            if first.is_none() {
+                records.push(self.describe(ran));
             }
         };
         let Some(reply) = process.replica.apply_witnessed(entry, place, &mut witness) else {
-            return Err(process.check_running().expect_err("it has stopped"));
+            return Err(process.check_running().expect_err("the member has stopped"));
         };
-        recorded?;
+        if reply == Reply::Withheld {
+            records.clear();
+        }
+        let has_run = !records.is_empty();
+        for record in records {
+            self.record(record, latest_ms)?;
+        }
         let hash = mix(hash, hash_reply(&reply));
         match first {
             Some((expected, other)) if expected != hash => {
@@ -151,49 +186,95 @@ impl<'a> Oracle<'a> {
         Ok(reply)
     }
 
-    fn record(&mut self, batch: &Batch, nth: usize, effects: &Effects, place: Place) -> Checked {
-        let value = |bytes: &Bytes, fingerprint| Value {
-            encoded: Encoded {
-                types: batch.types,
-                bytes: bytes.clone(),
-            },
-            fingerprint,
+    fn describe(&self, ran: &Ran<'_>) -> Record {
+        let author = match ran.source {
+            Source::Client { turn, nth, .. } => {
+                Author::Client(self.batches[&(turn.session, turn.number)][nth])
+            }
+            Source::Leader { era } => Author::Leader(era),
+            Source::Shard { from, kind } => Author::Shard(from, kind.clone()),
+            Source::Timer { name } => Author::Timer(name),
         };
-        let outputs = effects.outputs.iter();
-        (self.outputs).extend(outputs.map(|(bytes, fingerprint)| value(bytes, *fingerprint)));
-        for (to, command, _) in &effects.messages {
-            self.sent
-                .entry(*to)
-                .or_default()
-                .push(value(command, 0).encoded);
+        Record {
+            author,
+            place: ran.place,
+            command: Encoded {
+                types: ran.types,
+                bytes: ran.command.clone(),
+            },
+            result: ran.result.clone(),
         }
-        match &batch.origin {
-            Origin::Shard(from) => {
-                let commands = batch.orders.iter().flatten();
-                let commands = commands.map(|order| value(&order.command, 0).encoded);
-                self.received.entry(*from).or_default().extend(commands);
+    }
+
+    fn record(&mut self, record: Record, latest_ms: u64) -> Checked {
+        let Record {
+            author,
+            place,
+            command,
+            result,
+        } = record;
+        let types = command.types;
+        if let Author::Timer(name) = author {
+            self.timers.run(name, latest_ms.min(place.time_ms))?;
+        }
+        self.skips += u64::from(result.is_err());
+        let outcome = result.map(|Applied { outcome, effects }| {
+            for effect in effects {
+                self.record_effect(effect, types);
+            }
+            Value::new(types, outcome)
+        });
+        match (author, outcome) {
+            (Author::Shard(from, kind), outcome) => {
+                if kind == Kind::Call {
+                    self.sent.entry(from).or_default().push(Message {
+                        command: command.clone(),
+                        kind: Kind::Reply(outcome.map(|outcome| outcome.encoded.bytes)),
+                    });
+                }
+                let received = self.received.entry(from).or_default();
+                received.push(Message { command, kind });
                 Ok(())
             }
-            Origin::Leader { era } => {
+            (Author::Timer(_), _) | (_, Err(_)) => Ok(()),
+            (Author::Leader(era), Ok(_)) => {
                 self.leader_commands += 1;
-                let (own, term) = (self.terms[era], place.term);
+                let (own, term) = (self.terms[&era], place.term);
                 if own == term {
                     return Ok(());
                 }
                 let facts = format!("a command of term {own} has run in term {term}");
                 Err(Broken(Promise::Terms, facts))
             }
-            Origin::Client { turn, .. } => {
+            (Author::Client(tag), Ok(outcome)) => {
                 self.client_commands += 1;
-                let tag = self.batches[&(turn.session, turn.number)][nth];
-                let ran = Fate::Ran(value(&effects.outcome, effects.fingerprint));
-                let what = match core::mem::replace(&mut self.fates[tag], ran) {
+                let what = match core::mem::replace(&mut self.fates[tag], Fate::Ran(outcome)) {
                     Fate::Open => return Ok(()),
                     Fate::Ran(_) => "has run twice",
                     Fate::Refused => "has run after its client was told that it had failed",
                 };
                 Err(Broken(Promise::AtMostOnce, format!("command {tag} {what}")))
             }
+        }
+    }
+
+    fn record_effect(&mut self, effect: Effect, types: u64) {
+        match effect {
+            Effect::Output(output) => self.outputs.push(Value::new(types, output)),
+            Effect::NamedOutput { name, key, output } => {
+                let outputs = self.named.entry(name).or_default();
+                outputs.push((key, Value::new(types, output)));
+            }
+            Effect::Message {
+                to,
+                wants_reply,
+                command,
+            } => self.sent.entry(to).or_default().push(Message {
+                command: Value::new(types, command).encoded,
+                kind: if wants_reply { Kind::Call } else { Kind::Send },
+            }),
+            Effect::Timer { name, due_ms, .. } => self.timers.set(name, due_ms),
+            Effect::Cancellation(name) => self.timers.cancel(name),
         }
     }
 
@@ -265,6 +346,20 @@ impl<'a> Oracle<'a> {
             return Ok(());
         }
         let facts = format!("after {count} outputs, the reader got a wrong one, numbered {number}");
+        Err(Broken(Promise::Outputs, facts))
+    }
+
+    /// Checks the named output that a topic gets after the first `count` of this shard.
+    pub(super) fn check_named(&self, name: &str, count: u64, output: &Output<Keyed>) -> Checked {
+        let Keyed { key, output: found } = &output.value;
+        let hash = |release: &Release, types: &Types| (release.hash_output)(types, &found.bytes);
+        let expected = self.named.get(name).and_then(|all| all.get(count as usize));
+        if expected.is_some_and(|(own, value)| own == key && self.is_same(value, found, hash))
+            && output.link.count == count + 1
+        {
+            return Ok(());
+        }
+        let facts = format!("after {count} outputs, the topic {name:?} got a wrong one");
         Err(Broken(Promise::Outputs, facts))
     }
 

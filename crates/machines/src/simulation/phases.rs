@@ -14,6 +14,8 @@ use {
 const INTERVAL: Duration = Duration::from_millis(100);
 /// How long a phase without faults may take.
 const PATIENCE: Duration = Duration::from_mins(1);
+/// How late a timer may be in a shard that has recovered.
+const MAX_LATENESS_MS: u64 = 1_000;
 
 /// Those that must end by themselves have the time at which they began.
 #[derive(Clone, Copy, Default)]
@@ -40,6 +42,8 @@ impl World<'_> {
     pub(super) fn supervise(&mut self) -> Checked {
         self.queue.after(INTERVAL, Event::Supervise);
         self.poll_outputs();
+        self.publish_named()?;
+        self.end_long_pause()?;
         let now = self.now();
         match self.phase {
             Phase::Founding => {
@@ -100,12 +104,15 @@ impl World<'_> {
             _ => !self.clients.iter().all(Client::is_idle),
         };
         let is_served = self.clients.iter().any(|it| it.served_from >= since);
+        let is_overdue = |due_ms| due_ms < self.true_time_ms() - MAX_LATENESS_MS;
         self.offline().or(if !self.has_upgraded() {
             Some("the upgrade is incomplete")
         } else if self.processes().all(|process| process.era.is_none()) {
             Some("no leader runs its tasks")
         } else if has_commands && !is_served {
             Some("no client gets an answer")
+        } else if self.oracle.timers.next_ms().is_some_and(is_overdue) {
+            Some("a timer is overdue")
         } else {
             None
         })
@@ -124,6 +131,8 @@ impl World<'_> {
                 Some("commands for other shards are not applied, or keep causing further ones")
             } else if !self.has_read_all() {
                 Some("the reader lacks outputs")
+            } else if !self.has_published_all() {
+                Some("a topic lacks named outputs")
             } else if self.habits.has_topic && any(&|it| it.status.held_outputs > 0) {
                 Some("stored outputs remain in the outbox")
             } else {

@@ -1,8 +1,11 @@
 //! [`Release`]: a build with its tasks, commands and invariants, without their Rust types.
 
 use {
-    super::Random,
-    crate::{Build, Codec, Error, Leader, Machine, Term, Types},
+    super::{
+        Promise, Random,
+        report::{Broken, Checked},
+    },
+    crate::{Build, Codec, Encoded, Error, Leader, Machine, Replica, Term, Types},
     bytes::Bytes,
     core::{any::Any, fmt::Display, pin::Pin},
     mosaik_primitives::{Datum, shape::Shape},
@@ -15,16 +18,24 @@ pub(super) type Task = Pin<Box<dyn Future<Output = Result<(), String>>>>;
 /// Starts a task in an era.
 pub(super) type Starter = Box<dyn FnMut(Arc<dyn Leader>, u64) -> Task>;
 /// Returns a command, with its key if it is not for any shard.
-type Source = Box<dyn Fn(&mut Random) -> (Option<String>, Command)>;
+type Generator = Box<dyn Fn(&mut Random) -> (Option<String>, Command)>;
+/// Asks a replica that serves this version, and returns whether the replica has answered.
+type Query = Box<dyn Fn(&mut Random, &Replica, &Types) -> Checked<bool>>;
 type Invariant = Box<dyn Fn(&dyn Any) -> Result<(), String>>;
 type FinalInvariant = Box<dyn Fn(&[&dyn Any]) -> Result<(), String>>;
 /// Returns the fingerprint of an encoded value.
 type Hasher = fn(&Types, &[u8]) -> Option<u64>;
 
+pub(super) struct Source {
+    pub(super) sender: Option<Rc<str>>,
+    pub(super) generate: Generator,
+}
+
 pub(super) struct Release {
     pub(super) build: Result<Build, Error>,
     pub(super) tasks: Vec<Box<dyn Fn() -> Starter>>,
     pub(super) sources: Vec<Source>,
+    pub(super) queries: Vec<Query>,
     pub(super) invariants: Vec<Invariant>,
     pub(super) final_invariants: Vec<FinalInvariant>,
     pub(super) hash_outcome: Hasher,
@@ -42,6 +53,7 @@ impl Release {
             build: Build::of::<M>(),
             tasks: Vec::new(),
             sources: Vec::new(),
+            queries: Vec::new(),
             invariants: Vec::new(),
             final_invariants: Vec::new(),
             hash_outcome: |types, bytes| hash::<M::Outcome>(types.outcome(), bytes),
@@ -65,14 +77,44 @@ impl Release {
 
     pub(super) fn add_commands<C: Datum>(
         &mut self,
+        sender: Option<&str>,
         source: impl Fn(&mut Random) -> (Option<String>, C) + 'static,
     ) {
-        self.sources.push(Box::new(move |random| {
+        let generate: Generator = Box::new(move |random| {
             let (key, command) = source(random);
             let encode = move |types: &Types| {
                 Codec::new(types.command()).encode_request(&command, types.version())
             };
             (key, Rc::new(encode))
+        });
+        let sender = sender.map(Rc::from);
+        self.sources.push(Source { sender, generate });
+    }
+
+    pub(super) fn add_queries<M: Machine>(
+        &mut self,
+        sender: Option<&str>,
+        source: impl Fn(&mut Random) -> M::Query + 'static,
+        check: impl Fn(&M::Query, &M::Answer) -> Result<(), String> + 'static,
+    ) {
+        let sender = sender.map(str::to_owned);
+        self.queries.push(Box::new(move |random, replica, active| {
+            let query = source(random);
+            let bytes = Codec::new(active.query()).encode_request(&query, active.version());
+            let types = active.id();
+            let ask = |bytes| replica.query(&Encoded { types, bytes }, sender.as_deref());
+            let broken = |promise, why| Broken(promise, format!("at a query: {why}"));
+            match bytes.and_then(ask) {
+                Ok(Some(answer)) => {
+                    let answer = Codec::new(active.answer()).decode(&answer);
+                    let answer = answer.map_err(|why| broken(Promise::Versions, why))?;
+                    check(&query, &answer).map_err(|why| broken(Promise::Invariant, why))?;
+                    Ok(true)
+                }
+                Err(Error::Invalid(why)) => Err(broken(Promise::NoPanic, why)),
+                // The query is for another shard or version.
+                Ok(None) | Err(_) => Ok(false),
+            }
         }));
     }
 

@@ -19,11 +19,17 @@ pub struct Report {
     pub unconfirmed_commands: u64,
     /// The commands of leaders' tasks that were applied.
     pub leader_commands: u64,
-    /// The commands from shards that were applied.
+    /// The commands and replies from shards that were applied.
     pub shard_commands: u64,
+    /// The timers that have run.
+    pub timers: u64,
+    /// The commands that have panicked, and were skipped.
+    pub skips: u64,
+    /// The queries that were answered.
+    pub queries: u64,
     /// How often a leader's task has returned an error.
     pub task_errors: u64,
-    /// The outputs that the reader got.
+    /// The outputs that the reader got, and the named ones that their topics have stored.
     pub outputs: u64,
     /// The terms in which a leader has started its tasks.
     pub terms: u64,
@@ -43,6 +49,9 @@ impl Report {
         self.unconfirmed_commands += other.unconfirmed_commands;
         self.leader_commands += other.leader_commands;
         self.shard_commands += other.shard_commands;
+        self.timers += other.timers;
+        self.skips += other.skips;
+        self.queries += other.queries;
         self.task_errors += other.task_errors;
         self.outputs += other.outputs;
         self.terms += other.terms;
@@ -52,8 +61,8 @@ impl Report {
     }
 }
 
-/// What a simulation checks. If `AtMostOnce`, `Outputs`, `Terms`, `Consensus` or `Messages` fails, the defect is
-/// most likely mosaik's; please report it.
+/// What a simulation checks. If `AtMostOnce`, `Outputs`, `Terms`, `Consensus`, `Messages` or `Timers`
+/// fails, the defect is most likely mosaik's; please report it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Promise {
@@ -71,12 +80,14 @@ pub enum Promise {
     Invariant,
     /// Once the faults end, all members serve, clients get answers, and upgrades complete.
     Progress,
-    /// Neither the machine nor a task panics.
+    /// Neither the machine nor a task panics, except [where allowed](super::Simulation::with_panics).
     NoPanic,
     /// The members keep one log.
     Consensus,
-    /// A shard applies the commands that another sends it once and in order.
+    /// A shard applies the commands that another sends it once and in order, and replies to each call.
     Messages,
+    /// A timer runs once and in order, and never early.
+    Timers,
 }
 
 impl fmt::Display for Promise {
@@ -92,6 +103,7 @@ impl fmt::Display for Promise {
             Self::NoPanic => "nothing panics",
             Self::Consensus => "the members keep one log",
             Self::Messages => "a command for a shard is applied once and in order",
+            Self::Timers => "a timer runs once and in order, and never early",
         })
     }
 }

@@ -15,6 +15,7 @@ pub(super) struct Request {
     pub(super) pending: Pending,
     pub(super) types: u64,
     pub(super) turn: Turn,
+    pub(super) sender: Option<String>,
     pub(super) orders: Vec<Result<Order, Error>>,
 }
 
@@ -49,14 +50,14 @@ impl World<'_> {
                 Err(why) => (None, Err(why)),
             })
             .unzip();
-        self.builds[process.release].check_commands(active, &mut commands);
+        self.builds[process.release].check_commands(active, self.shard, &mut commands);
         let orders = ids.into_iter().zip(commands);
         let orders = orders.map(|(id, command)| command.ok().map(|command| Order { id, command }));
         let entry = Entry::Submit(Batch {
             types: active.id(),
             origin: Origin::Client {
                 turn: request.turn,
-                sender: None,
+                sender: request.sender,
             },
             orders: orders.collect(),
         });
@@ -69,12 +70,14 @@ impl World<'_> {
         pending: Pending,
         reply: Result<Reply, Error>,
     ) {
-        let answer = reply.map(|reply| match reply {
+        let answer = reply.and_then(|reply| match reply {
             Reply::Executed(outcomes, _) => {
-                Answer::Executed(outcomes.into_iter().map(|it| Ok(it?)).collect())
+                let outcomes = outcomes.into_iter().map(|outcome| Ok(outcome?));
+                Ok(Answer::Executed(outcomes.collect()))
             }
-            Reply::Forgotten(_) => Answer::Forgotten,
-            _ => Answer::OtherVersion,
+            Reply::Forgotten(_) => Ok(Answer::Forgotten),
+            Reply::Withheld => Err(Error::Unknown("the member does not serve".to_owned())),
+            _ => Ok(Answer::OtherVersion),
         });
         self.respond(process, pending, answer);
     }

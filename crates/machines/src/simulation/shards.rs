@@ -5,19 +5,20 @@
 
 use {
     super::{
-        Failure, Promise, Report,
+        Failure, Promise, Report, clocks,
         member::Happening,
         release::Release,
         report::{Broken, Checked},
         world::{Settings, World},
     },
-    crate::{Delivery, Entry, Link, MAX_SHARDS, Shard},
-    core::{any::Any, panic::AssertUnwindSafe, time::Duration},
-    std::panic::catch_unwind,
+    crate::{Delivery, Entry, Link, MAX_SHARDS, Shard, messages::Message, panics},
+    core::{mem::discriminant, time::Duration},
 };
 
 /// How far one world's time can be ahead of another's, and how often leaders look for messages.
 const STEP: Duration = Duration::from_millis(20);
+/// The number of steps between two leaps of the clocks.
+const LEAP_STEPS: u64 = 100;
 
 pub(super) fn run(releases: &[Release], settings: Settings, seed: u64) -> Result<Report, Failure> {
     let failure = |Broken(promise, facts), elapsed| Failure {
@@ -38,8 +39,15 @@ pub(super) fn run(releases: &[Release], settings: Settings, seed: u64) -> Result
         .map(|shard| World::new(releases, builds.clone(), settings, shard, seed))
         .collect();
     // After a panic, only the worlds' time is read.
-    let ended = catch_unwind(AssertUnwindSafe(|| run_all(&mut worlds)));
-    let ended = ended.unwrap_or_else(|panic| Err(Broken(Promise::NoPanic, message(&*panic))));
+    let was_quiet = panics::IS_QUIET.replace(settings.allows_panics);
+    let ended = panics::catch(|| run_all(&mut worlds));
+    panics::IS_QUIET.set(was_quiet);
+    let ended = ended.unwrap_or_else(|panics::Panic { location, message }| {
+        Err(Broken(
+            Promise::NoPanic,
+            format!("at {location}: {message}"),
+        ))
+    });
     let elapsed = worlds[0].now();
     ended.map_err(|broken| failure(broken, elapsed))?;
     let mut report = Report::default();
@@ -47,12 +55,6 @@ pub(super) fn run(releases: &[Release], settings: Settings, seed: u64) -> Result
         report.add(&world.report());
     }
     Ok(Report { elapsed, ..report })
-}
-
-fn message(panic: &dyn Any) -> String {
-    let text = panic.downcast_ref::<String>().map(String::as_str);
-    let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-    text.unwrap_or("the panic has no message").to_owned()
 }
 
 /// Runs `step` on each world, and names the shard in a failure.
@@ -67,7 +69,12 @@ fn each<'a>(worlds: &mut [World<'a>], mut step: impl FnMut(&mut World<'a>) -> Ch
 
 fn run_all(worlds: &mut [World<'_>]) -> Checked {
     each(worlds, World::begin)?;
+    let mut steps = 0;
     while !worlds.iter().all(World::is_drained) {
+        steps += 1;
+        if steps % LEAP_STEPS == 0 && worlds.iter().any(|world| world.phase.has_faults()) {
+            clocks::leap(worlds);
+        }
         let until = worlds[0].now() + STEP;
         each(worlds, |world| world.run_until(until))?;
         for to in 0..worlds.len() {
@@ -147,6 +154,15 @@ fn entry(worlds: &[World<'_>], to: usize, node: usize, choice: usize) -> Checked
     }))
 }
 
+/// A conversion to a later version may change the bytes.
+fn is_same(sent: &Message, received: &Message) -> bool {
+    if sent.command.types == received.command.types {
+        sent == received
+    } else {
+        discriminant(&sent.kind) == discriminant(&received.kind)
+    }
+}
+
 /// Compares what each shard has applied with what the others have sent it.
 fn check_messages(worlds: &[World<'_>]) -> Checked {
     for (sender, receiver) in worlds
@@ -157,9 +173,8 @@ fn check_messages(worlds: &[World<'_>]) -> Checked {
         let sent = sender.oracle.sent.get(&to).map_or(&[][..], Vec::as_slice);
         let received = receiver.oracle.received.get(&from);
         let received = received.map_or(&[][..], Vec::as_slice);
-        // A conversion to a later version may change the bytes.
         let mut pairs = sent.iter().zip(received);
-        let differs = pairs.position(|(one, other)| one.types == other.types && one != other);
+        let differs = pairs.position(|(one, other)| !is_same(one, other));
         let what = match differs {
             Some(nth) => format!("another command than the one sent as number {}", nth + 1),
             None if sent.len() != received.len() => {

@@ -38,7 +38,7 @@ impl World<'_> {
         let Snapshots {
             last, compactions, ..
         } = process.snapshots;
-        if process.snapshots.is_saving {
+        if process.snapshots.is_saving || process.status.pause.is_some() {
             return Ok(());
         }
         if compactions != process.status.compactions && process.status.serving().is_ok() {
@@ -58,6 +58,7 @@ impl World<'_> {
         let stored = disk.snapshot().map(|snapshot| snapshot.meta.last.index);
         if process.snapshots.is_saving
             || process.status.disputed.is_some()
+            || process.replica.status().pause.is_some()
             || stored >= Some(process.applied)
         {
             return Ok(());

@@ -4,6 +4,7 @@ use {
     super::{
         Random, Report,
         clients::{Client, Notice},
+        clocks::Clocks,
         export::{Publication, Topic},
         faults::Remedy,
         member::{Happening, Member},
@@ -15,9 +16,10 @@ use {
         report::Checked,
         upgrade::Upgrade,
     },
-    crate::{Build, Position, Shard},
+    crate::{Build, Link, Position, Shard},
     core::time::Duration,
     mosaik_protocol::consensus::{Lineage, Outputs},
+    std::collections::BTreeMap,
 };
 
 const CLIENTS: usize = 3;
@@ -28,6 +30,7 @@ pub(super) struct Settings {
     pub(super) rate: u32,
     pub(super) has_faults: bool,
     pub(super) shards: u32,
+    pub(super) allows_panics: bool,
 }
 
 /// The configuration of the members, which the seed chooses.
@@ -72,7 +75,12 @@ pub(super) struct World<'a> {
     pub(super) network: Network,
     pub(super) clients: Vec<Client>,
     pub(super) topic: Topic,
+    /// This shard's last link in the topic of each named output.
+    pub(super) named: BTreeMap<String, Link>,
     pub(super) reader: Position,
+    pub(super) clocks: Clocks,
+    /// The positions of the commands that the operator has ordered members to skip.
+    pub(super) unwanted: Vec<u64>,
     pub(super) upgrade: Upgrade,
     pub(super) oracle: Oracle<'a>,
     pub(super) report: Report,
@@ -115,7 +123,10 @@ impl<'a> World<'a> {
             network: Network::new(members),
             clients: (0..CLIENTS).map(Client::new).collect(),
             topic: Topic::default(),
+            named: BTreeMap::new(),
             reader: Position::default(),
+            clocks: Clocks::default(),
+            unwanted: Vec::new(),
             upgrade: Upgrade::default(),
             oracle: Oracle::new(releases),
             report: Report::default(),
@@ -133,6 +144,8 @@ impl<'a> World<'a> {
             commands: self.oracle.client_commands,
             leader_commands: self.oracle.leader_commands,
             shard_commands: received.map(|commands| commands.len() as u64).sum(),
+            timers: self.oracle.timers.count,
+            skips: self.oracle.skips,
             ..self.report.clone()
         }
     }

@@ -77,7 +77,7 @@ pub(crate) fn bytes_that_do_not_decode_never_reach_the_log() {
     for build in [build::<Old>(), build::<New>()] {
         let mut commands = vec![Ok(valid.clone())];
         commands.extend(invalid.iter().cloned().map(Bytes::from).map(Ok));
-        build.check_commands(&types, &mut commands);
+        build.check_commands(&types, mosaik_machines::Shard::default(), &mut commands);
         assert_eq!(commands.remove(0), Ok(valid.clone()));
         for command in commands {
             assert!(matches!(command, Err(Error::WrongType(_))), "{command:?}");

@@ -47,6 +47,12 @@ const fn kind(entry: &Entry) -> &'static str {
         Entry::Stored { .. } => "stored",
         Entry::FoundShard { .. } => "found shard",
         Entry::Exchange { .. } => "exchange",
+        Entry::Tick { .. } => "tick",
+        Entry::Resume { .. } => "resume",
+        Entry::Published { .. } => "published",
+        Entry::Absent { .. } => "absent",
+        Entry::Panicked { .. } => "panicked",
+        Entry::Skip { .. } => "skip",
     }
 }
 

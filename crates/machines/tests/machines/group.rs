@@ -56,6 +56,14 @@ pub(crate) struct Group {
     pub(crate) now: Duration,
     pub(crate) has_topic: bool,
     pub(crate) shard: Shard,
+    pub(crate) lineage: Option<Digest>,
+    pub(crate) has_tasks: bool,
+    /// The members to which the leader has no connection.
+    pub(crate) unreachable: Vec<usize>,
+    /// A member, and by how much its clock is ahead.
+    pub(crate) wrong_clock: (usize, i64),
+    /// The positions that the next processes are ordered to skip.
+    pub(crate) unwanted: Vec<u64>,
     processes: u64,
     sessions: u128,
 }
@@ -71,6 +79,11 @@ impl Group {
             now: Duration::ZERO,
             has_topic: false,
             shard: Shard::default(),
+            lineage: None,
+            has_tasks: false,
+            unreachable: Vec::new(),
+            wrong_clock: (0, 0),
+            unwanted: Vec::new(),
             processes: 0,
             sessions: 1 << 64,
         };
@@ -114,6 +127,7 @@ impl Group {
         let name = format!("member {member}");
         let mut replica = Replica::new(build, id(member), self.processes, &name)
             .of_shard(self.shard)
+            .skipping(self.unwanted.clone())
             .overruling(overruled);
         if let Some(snapshot) = snapshot {
             replica.restore(snapshot);
@@ -166,6 +180,11 @@ impl Group {
         snapshot
     }
 
+    pub(crate) fn clock_ms(&self, member: usize) -> u64 {
+        let (wrong, error_ms) = self.wrong_clock;
+        (self.now.as_millis() as u64).saturating_add_signed(error_ms * i64::from(member == wrong))
+    }
+
     pub(crate) fn active(&self) -> Types {
         self.status(0).versions.pop().unwrap()
     }
@@ -199,7 +218,9 @@ impl Group {
     pub(crate) fn append(&mut self, entry: Entry) -> Option<Reply> {
         let place = Place {
             term: self.term,
-            time_ms: self.now.as_millis() as u64,
+            time_ms: self
+                .clock_ms(0)
+                .max(self.log.last().map_or(0, |(_, place)| place.time_ms)),
         };
         self.log.push((entry, place));
         self.catch_up()
@@ -210,7 +231,14 @@ impl Group {
         let view = View {
             now: self.now,
             leads: (member == 0).then_some(self.term),
+            time_ms: self.clock_ms(member),
             voters: self.voters(),
+            peers: (0..self.members.len())
+                .filter(|peer| !self.unreachable.contains(peer))
+                .map(id)
+                .collect(),
+            lineage: self.lineage,
+            has_tasks: self.has_tasks,
             has_topic: self.has_topic,
             may_found: true,
         };
@@ -274,7 +302,7 @@ impl Group {
             types: replica.status().versions.last().map_or(0, Types::id),
             bytes: Bytes::from(vec![account]),
         };
-        Ok(u64::decode(&replica.query(&query)?.unwrap()).unwrap())
+        Ok(u64::decode(&replica.query(&query, None)?.unwrap()).unwrap())
     }
 
     pub(crate) fn activate(&mut self, version: u32) -> Result<(), Error> {

@@ -54,6 +54,7 @@ fn settle(replica: &mut Replica) -> Vec<Bytes> {
         voters: vec![Digest::zero()],
         has_topic: true,
         may_found: true,
+        ..View::default()
     };
     let mut log = Vec::new();
     for _ in 0..4 {
@@ -75,12 +76,19 @@ fn founded() -> (Replica, Vec<Bytes>) {
 /// the command's entry.
 fn serve(replica: &mut Replica, bytes: &Bytes) -> Option<Bytes> {
     let types = BUILD.types.id();
-    drop(replica.query(&Encoded {
-        types,
-        bytes: bytes.clone(),
-    }));
+    drop(replica.query(
+        &Encoded {
+            types,
+            bytes: bytes.clone(),
+        },
+        None,
+    ));
     let mut commands = [Ok(bytes.clone())];
-    BUILD.check_commands(&BUILD.types, &mut commands);
+    BUILD.check_commands(
+        &BUILD.types,
+        mosaik_machines::Shard::default(),
+        &mut commands,
+    );
     let [command] = commands;
     let entry = Entry::Submit(Batch {
         types,

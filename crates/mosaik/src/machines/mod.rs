@@ -61,7 +61,7 @@ pub use {
     member::Member,
     mosaik_machines::{
         Context, Error, InvalidPosition, MAX_OUTPUT_BYTES, Machine, OutputTooLarge, Position,
-        Stopped, Term, Types,
+        Skipped, Stopped, Term, Types,
     },
 };
 

@@ -52,7 +52,7 @@ pub(super) struct Call {
     /// The id of the version that the client takes to be active, and has encoded its values in.
     pub(super) types: Option<u64>,
     pub(super) request: Request,
-    /// The shard to ask. `None` means the only shard, or any shard for `Hello` and `Version`.
+    /// The shard to ask. `None` means the only shard, or any shard if the request does not depend on it.
     pub(super) shard: Option<Shard>,
 }
 
@@ -73,6 +73,13 @@ pub(super) enum Request {
     AcceptLoss,
     /// From a server that leads another shard.
     Pair(Glance),
+    /// Asks any shard which shards own the keys of these commands.
+    RouteCommands(Vec<Bytes>),
+    RouteQuery(Bytes),
+    /// Like `Activate`, but only checks that the version could be activated.
+    PrepareActivation(u32),
+    /// Lets timers and leaders' tasks run after a restore.
+    Resume,
 }
 
 /// Asks a shard for its side of a pair, and for its messages.
@@ -91,19 +98,39 @@ impl Request {
     pub(super) const fn class(&self) -> Class {
         match self {
             Self::Hello => Class::Handshake,
-            Self::Version | Self::Query(_) | Self::Unsent(..) => Class::Read,
+            Self::Version
+            | Self::Query(_)
+            | Self::Unsent(..)
+            | Self::RouteCommands(_)
+            | Self::RouteQuery(_) => Class::Read,
             Self::Outputs(_) | Self::Pair(_) => Class::Poll,
-            Self::Execute(..) | Self::Activate(_) | Self::AcceptLoss => Class::Write,
+            Self::Execute(..)
+            | Self::PrepareActivation(_)
+            | Self::Activate(_)
+            | Self::AcceptLoss
+            | Self::Resume => Class::Write,
         }
+    }
+
+    pub(super) const fn is_for_any_shard(&self) -> bool {
+        matches!(
+            self,
+            Self::Hello | Self::Version | Self::RouteCommands(_) | Self::RouteQuery(_)
+        )
     }
 
     pub(super) const fn need(&self) -> Need {
         match self {
-            Self::Hello | Self::Version | Self::Query(_) | Self::Outputs(_) | Self::Pair(_) => {
-                Need::Read
+            Self::Hello
+            | Self::Version
+            | Self::Query(_)
+            | Self::Outputs(_)
+            | Self::Pair(_)
+            | Self::RouteQuery(_) => Need::Read,
+            Self::Execute(..) | Self::Unsent(..) | Self::RouteCommands(_) => Need::Write,
+            Self::PrepareActivation(_) | Self::Activate(_) | Self::AcceptLoss | Self::Resume => {
+                Need::Manage
             }
-            Self::Execute(..) | Self::Unsent(..) => Need::Write,
-            Self::Activate(_) | Self::AcceptLoss => Need::Manage,
         }
     }
 }
@@ -141,9 +168,13 @@ pub(super) enum Answer {
     InTopic,
     /// The request has not run, because it names no shard or assumes another number of shards.
     OtherShards,
-    /// The number of pairs that continue.
+    /// The number of pairs that continue, or 1 if the shard's timers and tasks do.
     Resumed(u32),
     Pair(Pair, Option<Pending>),
+    /// For each command or query, the shard of its key, if it has one.
+    Routes(Vec<Result<Option<Shard>, Error>>),
+    /// The version is not active, and all voters can run it.
+    Prepared,
 }
 
 pub(super) fn unexpected() -> Refusal {

@@ -1,7 +1,10 @@
 //! Sends a handle's commands in batches. One batch is in flight at a time, which keeps their order.
 
 use {
-    super::connection::{Connection, other_version, timeouts},
+    super::{
+        connection::{Connection, other_version, timeouts},
+        routing::{Key, Shards},
+    },
     crate::machines::{
         Error, MAX_COMMAND_BYTES, Types,
         wire::{self, Answer, MAX_BATCH, Refusal, Request, Response},
@@ -20,7 +23,7 @@ use {
     },
     std::{collections::VecDeque, sync::Arc},
     tokio::{
-        sync::mpsc,
+        sync::mpsc::{self, error::TrySendError},
         time::{Instant, timeout_at},
     },
 };
@@ -37,22 +40,24 @@ pub(super) type Encode = Box<dyn FnMut(&Types) -> Result<Bytes, Error> + Send>;
 /// An encoded outcome, and its version.
 pub(super) type Outcome = Result<(Types, Bytes), Error>;
 
-struct Command {
-    encode: Encode,
+pub(super) struct Command {
+    pub(super) encode: Encode,
+    pub(super) key: Key,
     id: Option<u128>,
     deadline: Instant,
 }
 
-type Waiting = Queued<Command, Outcome>;
+pub(super) type Waiting = Queued<Command, Outcome>;
 
 /// The queue of a handle and its clones, whose commands all have one timeout.
 #[derive(Clone)]
 pub(super) struct Queue(mpsc::Sender<Waiting>);
 
 impl Queue {
-    pub(super) fn new(connection: &Arc<Connection>) -> Self {
+    /// Starts the task. With `shards`, the task passes commands on if the machine has several.
+    pub(super) fn new(connection: &Arc<Connection>, shards: Option<Arc<Shards>>) -> Self {
         let (queue, queued) = mpsc::channel(CAPACITY);
-        let task = run(Arc::clone(connection), queued);
+        let task = run(Arc::clone(connection), shards, queued);
         connection.discovery.tasks().spawn(task);
         Self(queue)
     }
@@ -61,20 +66,35 @@ impl Queue {
     pub(super) fn submit(
         &self,
         encode: Encode,
+        key: Key,
         id: Result<Option<u128>, Error>,
         timeout: Duration,
     ) -> impl Future<Output = Outcome> + use<> {
         let command = id.map(|id| Command {
             encode,
+            key,
             id,
             deadline: Instant::now() + timeout,
         });
         queue::submit(&self.0, command, Error::Overloaded, Error::Closed)
     }
+
+    /// Queues a command that has waited in another queue.
+    pub(super) fn forward(&self, command: Waiting) {
+        match self.0.try_send(command) {
+            Ok(()) => {}
+            Err(TrySendError::Full(command)) => command.answer(Err(Error::Overloaded)),
+            Err(TrySendError::Closed(command)) => command.answer(Err(Error::Closed)),
+        }
+    }
 }
 
 #[mosaik_macros::precompiled]
-async fn run(connection: Arc<Connection>, mut queued: mpsc::Receiver<Waiting>) {
+async fn run(
+    connection: Arc<Connection>,
+    shards: Option<Arc<Shards>>,
+    mut queued: mpsc::Receiver<Waiting>,
+) {
     let mut session = client::new_session();
     let mut waiting = VecDeque::<Waiting>::new();
     let (mut expected, mut cause) = (0, String::from("earlier commands have used up the time"));
@@ -116,6 +136,20 @@ async fn run(connection: Arc<Connection>, mut queued: mpsc::Receiver<Waiting>) {
             .count();
         let deadline = waiting[due - 1].0.deadline;
         let total = deadline.saturating_duration_since(now);
+        if let Some(shards) = &shards {
+            match shards.forward(&mut waiting, total).await {
+                Ok(true) => continue,
+                Ok(false) => {}
+                Err(why) => {
+                    cause = why.to_string();
+                    for command in waiting.drain(..due) {
+                        command.answer(Err(why.clone()));
+                    }
+                    continue;
+                }
+            }
+        }
+        let total = deadline.saturating_duration_since(Instant::now());
         let mut route = BatchRoute {
             connection: &connection,
             session: &mut session,

@@ -10,6 +10,7 @@ use {
         sync::atomic::{AtomicU32, Ordering::Relaxed},
         time::Duration,
     },
+    futures::future::BoxFuture,
     mosaik_machines::{MAX_SHARDS, Shard},
     mosaik_node::{
         Network,
@@ -31,7 +32,7 @@ use {
     },
     parking_lot::Mutex,
     std::sync::{Arc, Weak},
-    tokio::time::{Instant, timeout},
+    tokio::time::{Instant, sleep, timeout},
 };
 
 const TIMING: Timing = Timing {
@@ -41,6 +42,8 @@ const TIMING: Timing = Timing {
 /// The timeout of the first attempt. Retrying is safe, because a repeated command takes effect
 /// once.
 const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
+/// How often a client that waits for the answer to a query checks its member.
+const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 /// The timeout of the underlying call, which is longer than that of any attempt.
 const CALL_TIMEOUT: Duration = Duration::from_mins(2);
 const RETRY_DELAY: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(100));
@@ -48,7 +51,8 @@ const RETRY_DELAY: Backoff = Backoff::new(Duration::from_millis(10), Duration::f
 const LEADER_SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Encodes a request for a version.
-pub(in crate::machines) type Prepare = Box<dyn FnMut(&Types) -> Result<Request, Error> + Send>;
+pub(in crate::machines) type Prepare<'a> =
+    Box<dyn FnMut(&Types) -> Result<Request, Error> + Send + 'a>;
 
 #[derive(Default)]
 struct ConnectionState {
@@ -157,11 +161,11 @@ impl Connection {
         self.member(FIRST_ATTEMPT_TIMEOUT).await.map(drop)
     }
 
-    fn other_shards(&self, count: u32) -> Error {
+    pub(super) fn other_shards(&self, count: u32) -> Error {
         let name = &self.name;
         Error::Invalid(match self.shard {
             None => format!(
-                "the machine {name:?} has {count} shards; name a key to choose one (--key, or ?key= over HTTP)"
+                "the machine {name:?} has {count} shards, and gives this request no key; name a key to choose one (--key, or ?key= over HTTP)"
             ),
             Some(shard) => {
                 format!("the request is for {shard}, but the machine {name:?} has {count}")
@@ -339,19 +343,55 @@ impl Connection {
     ///
     /// If the request cannot be encoded, the version may be outdated, so
     /// the error is returned only once a member has confirmed the version.
-    #[mosaik_macros::precompiled]
-    pub(in crate::machines) async fn request(
-        &self,
+    pub(in crate::machines) fn request<'a>(
+        &'a self,
         timeouts: Timeouts,
         repeat: Repeat,
-        request: Prepare,
-    ) -> Result<(Types, Answer), Error> {
-        let mut route = PlainRoute {
+        request: Prepare<'a>,
+    ) -> BoxFuture<'a, Result<(Types, Answer), Error>> {
+        let route = PlainRoute {
             connection: self,
             repeat,
             request,
+            patience: None,
         };
-        Ok(client::request(&mut route, timeouts).await?)
+        route.run(timeouts)
+    }
+
+    /// Like [`Self::request`], but waits for a member as long as that answers handshakes. A slow
+    /// query would otherwise keep every member busy, and never be answered.
+    pub(super) fn request_patiently<'a>(
+        &'a self,
+        total: Duration,
+        request: Prepare<'a>,
+    ) -> BoxFuture<'a, Result<(Types, Answer), Error>> {
+        let timeouts = timeouts(total, Duration::ZERO);
+        let route = PlainRoute {
+            connection: self,
+            repeat: Repeat::Freely,
+            request,
+            patience: Some(timeouts.attempt),
+        };
+        let attempt = Backoff::new(CALL_TIMEOUT, CALL_TIMEOUT);
+        route.run(Timeouts {
+            attempt,
+            ..timeouts
+        })
+    }
+
+    /// Resolves once `member` refuses a handshake, or leaves one unanswered for `patience`.
+    async fn watch(&self, member: PeerId, patience: &mut Backoff) -> Refusal {
+        loop {
+            sleep(PROBE_INTERVAL).await;
+            match timeout(patience.delay(), self.ask(member, None, Request::Hello)).await {
+                Ok(Ok(_)) => {}
+                Ok(Err(refusal)) => return refusal,
+                Err(_) => {
+                    patience.double();
+                    return Refusal::unreachable("no server answers");
+                }
+            }
+        }
     }
 
     /// Fails unless `types` is the active version. The check reflects every earlier activation.
@@ -369,7 +409,15 @@ pub(super) fn other_version() -> Refusal {
 struct PlainRoute<'a> {
     connection: &'a Connection,
     repeat: Repeat,
-    request: Prepare,
+    request: Prepare<'a>,
+    /// If set, this limits the handshakes, and the request itself may take longer.
+    patience: Option<Backoff>,
+}
+
+impl<'a> PlainRoute<'a> {
+    fn run(mut self, timeouts: Timeouts) -> BoxFuture<'a, Result<(Types, Answer), Error>> {
+        Box::pin(async move { Ok(client::request(&mut self, timeouts).await?) })
+    }
 }
 
 impl Route for PlainRoute<'_> {
@@ -377,12 +425,26 @@ impl Route for PlainRoute<'_> {
     type Error = Error;
 
     async fn connect(&mut self, attempt_timeout: Duration) -> Result<(PeerId, Repeat), Refusal> {
-        Ok((self.connection.member(attempt_timeout).await?, self.repeat))
+        let timeout = self
+            .patience
+            .map_or(attempt_timeout, |patience| patience.delay());
+        let began = Instant::now();
+        let member = self.connection.member(timeout).await;
+        if let Some(patience) = self
+            .patience
+            .as_mut()
+            .filter(|_| began.elapsed() >= timeout)
+        {
+            patience.double();
+        }
+        Ok((member?, self.repeat))
     }
 
     async fn send(&mut self, member: PeerId, _: bool) -> Result<(Types, Answer), Refusal> {
         let (connection, types) = (self.connection, self.connection.active()?);
         let request = match (self.request)(&types) {
+            // `connect` has made the handshake.
+            Ok(Request::Hello) => return Ok((types, Answer::Done)),
             Ok(request) => request,
             Err(why) => {
                 return connection
@@ -391,7 +453,16 @@ impl Route for PlainRoute<'_> {
                     .and(Err(why.into()));
             }
         };
-        match connection.ask(member, Some(&types), request).await?.answer {
+        let asked = connection.ask(member, Some(&types), request);
+        let response = match &mut self.patience {
+            None => asked.await,
+            Some(patience) => tokio::select! {
+                biased;
+                response = asked => response,
+                refusal = connection.watch(member, patience) => Err(refusal),
+            },
+        };
+        match response?.answer {
             Answer::OtherVersion => Err(other_version()),
             answer => Ok((types, answer)),
         }

@@ -1,11 +1,14 @@
 //! [`Client`]: uses a machine without a replica.
 //!
 //! `connection` chooses a member and sends the requests that are harmless to repeat. `commands`
-//! sends batches of commands, and `outputs` has the reader.
+//! sends batches of commands, `routing` finds their shards, and `outputs` has the reader. `operating`
+//! has an operator's requests, which go to all shards.
 
 mod commands;
 mod connection;
+mod operating;
 mod outputs;
+mod routing;
 
 pub(super) use connection::{Connection, timeouts};
 pub use outputs::Outputs;
@@ -13,24 +16,20 @@ pub use outputs::Outputs;
 use {
     super::{
         Config, Error, Machine, Types,
-        member::service::POLL,
         wire::{self, Answer, Request},
     },
     bytes::Bytes,
     commands::{Encode, Queue},
     core::{marker::PhantomData, time::Duration},
-    futures::future::{BoxFuture, join_all},
+    futures::future::BoxFuture,
     mosaik_machines::{Codec, Shard},
     mosaik_node::Network,
     mosaik_peers::{dynamic::Value, util::impl_debug},
     mosaik_primitives::Datum,
     mosaik_state::request::Repeat,
     mosaik_topics::state::hash,
-    parking_lot::Mutex,
-    std::{
-        collections::BTreeMap,
-        sync::{Arc, Weak},
-    },
+    routing::{Key, Shards},
+    std::sync::{Arc, Weak},
     tokio::time::Instant,
 };
 
@@ -38,8 +37,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// Keeps deadlines from overflowing.
 const MAX_TIMEOUT: Duration = Duration::from_hours(24 * 365);
 
-/// The parts of a shard's client that all its copies share.
-type Opened = (Arc<Connection>, Queue);
+/// Returns the key of a command or a query.
+type KeyOf<D> = fn(&D) -> Option<&str>;
 
 /// The client of the machine `M`.
 pub type ClientOf<M> = Client<
@@ -59,8 +58,9 @@ pub type ClientOf<M> = Client<
 /// once each, although the client repeats them through other members. Concurrent commands share
 /// commits.
 ///
-/// The [module](super) has an example. If the machine has shards, execute and query through
-/// [`shard`](Self::shard).
+/// The [module](super) has an example. If the machine has shards, a request goes to the shard of
+/// its [key](Machine::key), and the order holds within each shard. For a request without a key,
+/// choose the [`shard`](Self::shard).
 ///
 /// # Cancel safety
 /// `query` and `types` are cancel safe. A command that has been sent, and an activation, may take
@@ -69,8 +69,9 @@ pub struct Client<C = Value, O = Value, Q = Value, A = Value> {
     connection: Arc<Connection>,
     queue: Queue,
     timeout: Duration,
-    /// The shards that this client or its clones have used, by their number and index.
-    shards: Arc<Mutex<BTreeMap<(u32, u32), Opened>>>,
+    shards: Arc<Shards>,
+    /// Set if the client has the machine's type.
+    keys: Option<(KeyOf<C>, KeyOf<Q>)>,
     #[expect(clippy::type_complexity, reason = "a marker")]
     types: PhantomData<fn(C, Q) -> (O, A)>,
 }
@@ -100,13 +101,34 @@ impl<C, O, Q, A> Client<C, O, Q, A> {
     }
 
     pub(super) fn over(connection: Arc<Connection>) -> Self {
+        let shards = Shards::new(&connection);
+        let routing = connection.shard.is_none().then(|| Arc::clone(&shards));
         Self {
-            queue: Queue::new(&connection),
+            queue: Queue::new(&connection, routing),
             connection,
             timeout: TIMEOUT,
-            shards: Arc::default(),
+            shards,
+            keys: None,
             types: PhantomData,
         }
+    }
+
+    /// Lets the client find shards without asking a member.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_keys_of<M: Machine<Command = C, Query = Q>>(self) -> Self {
+        Self {
+            keys: Some((M::key, M::query_key)),
+            ..self
+        }
+    }
+
+    /// Returns what the client knows about a request's key. A shard's client needs none.
+    fn key<D>(&self, key_of: Option<KeyOf<D>>, request: &D) -> Key {
+        let key_of = key_of.filter(|_| self.connection.shard.is_none());
+        key_of.map_or(Key::Unknown, |key_of| {
+            Key::Known(key_of(request).map(Box::from))
+        })
     }
 
     /// Returns a client whose operations give up after `timeout`. It has a queue of its own.
@@ -115,6 +137,7 @@ impl<C, O, Q, A> Client<C, O, Q, A> {
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         Self {
             timeout: timeout.min(MAX_TIMEOUT),
+            keys: self.keys,
             ..Self::over(Arc::clone(&self.connection))
         }
     }
@@ -143,14 +166,10 @@ impl<C, O, Q, A> Client<C, O, Q, A> {
         if self.connection.shard.unwrap_or_default() == shard {
             return self.clone();
         }
-        let mut shards = self.shards.lock();
-        let (connection, queue) = shards.entry((shard.count, shard.index)).or_insert_with(|| {
-            let connection = self.connection.to_shard(shard);
-            (Arc::clone(&connection), Queue::new(&connection))
-        });
+        let (connection, queue) = self.shards.open(shard);
         Self {
-            connection: Arc::clone(connection),
-            queue: queue.clone(),
+            connection,
+            queue,
             ..self.clone()
         }
     }
@@ -177,10 +196,20 @@ impl<C, O, Q, A> Client<C, O, Q, A> {
     ///
     /// # Errors
     /// Fails with [`Error::VotersLackVersion`] at the timeout, or up to 2 s later. Nothing has
-    /// changed then, and nothing is activated later. Shards are activated separately, so after an
-    /// error some may have the version. Repeat the call then.
+    /// changed then, and nothing is activated later. If a voter fails while the shards are being
+    /// activated, the error is [`Error::PartlyActivated`].
     pub async fn activate(&self, version: u32) -> Result<(), Error> {
-        activate_all(&self.connections().await?, version, self.timeout).await
+        operating::activate(&self.connections().await?, version, self.timeout).await
+    }
+
+    /// Lets timers and leaders' tasks run again after the servers have been restored from a backup.
+    /// Returns the number of shards that were waiting. With credentials, this needs the right
+    /// `manage`.
+    ///
+    /// **Those that ran after the backup was taken run again.** Correct the state first, if that
+    /// would repeat an effect outside the machine.
+    pub async fn resume(&self) -> Result<u32, Error> {
+        operating::count(&self.connections().await?, Request::Resume, self.timeout).await
     }
 
     /// Lets shards apply each other's commands again, after one has gone back to an earlier state.
@@ -189,7 +218,12 @@ impl<C, O, Q, A> Client<C, O, Q, A> {
     ///
     /// **The commands that took effect on only one side stay that way.**
     pub async fn accept_loss(&self) -> Result<u32, Error> {
-        accept_loss(&self.connections().await?, self.timeout).await
+        operating::count(
+            &self.connections().await?,
+            Request::AcceptLoss,
+            self.timeout,
+        )
+        .await
     }
 }
 
@@ -197,7 +231,11 @@ impl<C: Datum, O: Datum, Q: Datum, A: Datum> Client<C, O, Q, A> {
     /// Prepares a command. Awaiting the result gives the command's outcome, once a majority of the
     /// voters has stored it.
     pub fn execute(&self, command: C) -> Execute<O> {
-        self.prepare(Box::new(move |types| Self::encode_command(&command, types)))
+        let key = self.key(self.keys.map(|(key, _)| key), &command);
+        self.prepare(
+            key,
+            Box::new(move |types| Self::encode_command(&command, types)),
+        )
     }
 
     /// Like [`execute`](Self::execute), for a caller whose types are known only at run time.
@@ -207,17 +245,19 @@ impl<C: Datum, O: Datum, Q: Datum, A: Datum> Client<C, O, Q, A> {
         &self,
         command: impl Fn(&Types) -> Result<C, Error> + Send + 'static,
     ) -> Execute<O> {
-        self.prepare(Box::new(move |types| {
-            Self::encode_command(&command(types)?, types)
-        }))
+        self.prepare(
+            Key::Unknown,
+            Box::new(move |types| Self::encode_command(&command(types)?, types)),
+        )
     }
 
-    fn prepare(&self, encode: Encode) -> Execute<O> {
+    fn prepare(&self, key: Key, encode: Encode) -> Execute<O> {
         Execute {
             queue: self.queue.clone(),
             timeout: self.timeout,
             id: Ok(None),
             encode,
+            key,
             outcome: PhantomData,
         }
     }
@@ -229,8 +269,12 @@ impl<C: Datum, O: Datum, Q: Datum, A: Datum> Client<C, O, Q, A> {
 
     /// Answers a query from a state that reflects every command that has returned before.
     pub async fn query(&self, query: Q) -> Result<A, Error> {
-        self.ask(Box::new(move |types| Self::encode_query(&query, types)))
-            .await
+        let key = self.key(self.keys.map(|(_, key)| key), &query);
+        self.ask(
+            key,
+            Box::new(move |types| Self::encode_query(&query, types)),
+        )
+        .await
     }
 
     /// Like [`execute_with`](Self::execute_with), for a query.
@@ -239,9 +283,10 @@ impl<C: Datum, O: Datum, Q: Datum, A: Datum> Client<C, O, Q, A> {
         &self,
         query: impl Fn(&Types) -> Result<Q, Error> + Send + 'static,
     ) -> Result<A, Error> {
-        self.ask(Box::new(move |types| {
-            Self::encode_query(&query(types)?, types)
-        }))
+        self.ask(
+            Key::Unknown,
+            Box::new(move |types| Self::encode_query(&query(types)?, types)),
+        )
         .await
     }
 
@@ -250,8 +295,9 @@ impl<C: Datum, O: Datum, Q: Datum, A: Datum> Client<C, O, Q, A> {
         Codec::new(types.query()).encode_request(query, types.version())
     }
 
-    async fn ask(&self, encode: Encode) -> Result<A, Error> {
-        let (types, answer) = self.connection.query(encode, self.timeout).await?;
+    async fn ask(&self, key: Key, encode: Encode) -> Result<A, Error> {
+        let answered = query(&self.connection, &self.shards, key, encode, self.timeout);
+        let (types, answer) = answered.await?;
         Codec::new(types.answer())
             .decode(&answer)
             .map_err(Error::Unreadable)
@@ -265,6 +311,7 @@ pub struct Execute<O> {
     timeout: Duration,
     id: Result<Option<u128>, Error>,
     encode: Encode,
+    key: Key,
     outcome: PhantomData<fn() -> O>,
 }
 
@@ -289,7 +336,9 @@ impl<O: Datum> Execute<O> {
     /// Sends the command now, so that a program can send many in order before it awaits their
     /// outcomes.
     pub fn send(self) -> impl Future<Output = Result<O, Error>> + Send + 'static {
-        let submitted = self.queue.submit(self.encode, self.id, self.timeout);
+        let submitted = self
+            .queue
+            .submit(self.encode, self.key, self.id, self.timeout);
         async move {
             let (types, outcome) = submitted.await?;
             Codec::new(types.outcome())
@@ -316,62 +365,25 @@ impl Connection {
             .await?;
         Ok(self.active()?)
     }
-
-    #[mosaik_macros::precompiled]
-    async fn query(&self, mut encode: Encode, timeout: Duration) -> Result<(Types, Bytes), Error> {
-        let request = Box::new(move |types: &Types| encode(types).map(Request::Query));
-        let answered = self.request(timeouts(timeout, Duration::ZERO), Repeat::Freely, request);
-        match answered.await? {
-            (types, Answer::Answered(answer)) => Ok((types, answer)),
-            _ => Err(wire::unexpected().uncertain(false).into()),
-        }
-    }
-
-    #[mosaik_macros::precompiled]
-    async fn activate(&self, version: u32, timeout: Duration) -> Result<(), Error> {
-        let (deadline, mut lacking) = (Instant::now() + timeout, None);
-        loop {
-            let timeouts = timeouts(deadline.saturating_duration_since(Instant::now()), POLL);
-            let request = Box::new(move |_: &Types| Ok(Request::Activate(version)));
-            match self.request(timeouts, Repeat::Idempotently, request).await {
-                Ok(_) => return Ok(()),
-                Err(why @ Error::VotersLackVersion { .. }) if Instant::now() < deadline => {
-                    lacking = Some(why);
-                }
-                // The deadline cut the last attempt short, so the previous attempt's error is more
-                // useful.
-                Err(why @ Error::Unavailable(_)) => return Err(lacking.unwrap_or(why)),
-                Err(why) => return Err(why),
-            }
-        }
-    }
 }
 
 #[mosaik_macros::precompiled]
-async fn accept_loss(shards: &[Arc<Connection>], timeout: Duration) -> Result<u32, Error> {
-    let mut total = 0u32;
-    for shard in shards {
-        let request = Box::new(|_: &Types| Ok(Request::AcceptLoss));
-        match shard
-            .request(timeouts(timeout, POLL), Repeat::Idempotently, request)
-            .await?
-        {
-            (_, Answer::Resumed(count)) => total = total.saturating_add(count),
-            _ => return Err(wire::unexpected().into()),
-        }
-    }
-    Ok(total)
-}
-
-#[mosaik_macros::precompiled]
-async fn activate_all(
-    shards: &[Arc<Connection>],
-    version: u32,
+async fn query(
+    connection: &Arc<Connection>,
+    shards: &Shards,
+    key: Key,
+    mut encode: Encode,
     timeout: Duration,
-) -> Result<(), Error> {
-    let activations = shards.iter().map(|shard| shard.activate(version, timeout));
-    join_all(activations.collect::<Vec<_>>())
-        .await
-        .into_iter()
-        .collect()
+) -> Result<(Types, Bytes), Error> {
+    let began = Instant::now();
+    let connection = match connection.shard {
+        Some(_) => Arc::clone(connection),
+        None => shards.of_query(key, &mut encode, timeout).await?,
+    };
+    let request = Box::new(move |types: &Types| encode(types).map(Request::Query));
+    let left = timeout.saturating_sub(began.elapsed());
+    match connection.request_patiently(left, request).await? {
+        (types, Answer::Answered(answer)) => Ok((types, answer)),
+        _ => Err(wire::unexpected().uncertain(false).into()),
+    }
 }

@@ -1,7 +1,10 @@
 //! [`Adapter`]: the [`StateMachine`] that runs a machine's [`Replica`] in an ordinary group.
 
 use {
-    super::predecessor::{self, MARKER, Predecessor},
+    super::{
+        penalty::Penalty,
+        predecessor::{self, MARKER, Predecessor},
+    },
     crate::machines::{Error, Types, raw::Raw},
     bytes::Bytes,
     core::{
@@ -13,12 +16,12 @@ use {
         ApplyContext, Halted, LeadershipPreference, LogReplaySync, StateMachine, panic_text,
     },
     mosaik_machines::{
-        Encoded, Entry, Link, Page, Pending, Place, Replica, Reply, Status, Timers, View,
+        Encoded, Entry, Frozen, Link, Page, Pending, Place, Replica, Reply, Status, Timers, View,
     },
     mosaik_peers::util::spawn_blocking,
     mosaik_primitives::{Datum, Digest, UniqueId},
     mosaik_topics::wire::unix_ms,
-    std::{io, panic::catch_unwind, sync::Arc},
+    std::{io, panic::catch_unwind, sync::Arc, time::Instant},
     tokio::sync::{Notify, watch},
 };
 
@@ -26,7 +29,8 @@ use {
 #[derive(Clone, Debug)]
 pub(super) enum ReplicaQuery {
     Nothing,
-    Query(Encoded),
+    /// Has the name of the service that asks.
+    Query(Encoded, Option<String>),
     Outputs(u64),
     /// Asks for the messages to a shard, after the one that it has received.
     Pending(u32, Link),
@@ -44,6 +48,8 @@ pub(super) enum ReplicaAnswer {
     Reply(Reply),
     /// `None` if the query is not in the active version.
     Answer(Option<Bytes>),
+    /// A copy that answers the query on another thread.
+    Frozen(Frozen),
     Page(Page),
     Pending(Pending),
     Duties(Vec<Entry>, Timers),
@@ -76,6 +82,7 @@ pub(super) struct Published {
     /// Wakes the task that exchanges messages, for each of the machine's shards.
     pub(super) exchanges: Arc<[Notify]>,
     pub(super) shard: u32,
+    pub(super) penalty: Penalty,
 }
 
 impl Published {
@@ -178,7 +185,7 @@ impl Adapter {
             self.has_converted = true;
             Ok(self.replica.apply(&founding, place))
         };
-        // Catch panics here. A converted group may have `PanicPolicy::Skip`, which would leave half
+        // The replica catches commands' panics. Catch the others here. A converted group may have `PanicPolicy::Skip`, which would leave half
         // a batch applied.
         catch_unwind(AssertUnwindSafe(apply)).unwrap_or_else(|panic| {
             Err(Halted::Panicked {
@@ -204,6 +211,7 @@ impl StateMachine for Adapter {
     }
 
     fn apply_batch(&mut self, commands: impl IntoIterator<Item = Raw>, context: &dyn ApplyContext) {
+        let (began, skips) = (Instant::now(), self.replica.skips().0);
         for Raw(command) in commands {
             if self.failure.is_some() {
                 break;
@@ -215,6 +223,13 @@ impl StateMachine for Adapter {
                 Ok(None) => {}
                 Err(why) => self.failure = Some(why),
             }
+        }
+        if let (count, Some(caller)) = self.replica.skips()
+            && count != skips
+        {
+            self.published
+                .penalty
+                .impose(caller.clone(), began.elapsed());
         }
         // Callers look at the status as soon as they have their results.
         self.publish();
@@ -230,7 +245,10 @@ impl StateMachine for Adapter {
             // Propose nothing before the conversion. Earlier builds are still members, and could
             // not decode an entry.
             ReplicaQuery::Duties(..) if self.predecessor.is_some() => Ok(ReplicaAnswer::Nothing),
-            ReplicaQuery::Query(query) => replica.query(&query).map(ReplicaAnswer::Answer),
+            ReplicaQuery::Query(query, sender) => match replica.freeze_for_queries(query.types) {
+                Ok(Some(copy)) => Ok(ReplicaAnswer::Frozen(copy)),
+                _ => (replica.query(&query, sender.as_deref())).map(ReplicaAnswer::Answer),
+            },
             ReplicaQuery::Outputs(count) => replica.outputs(count).map(ReplicaAnswer::Page),
             ReplicaQuery::Pending(to, received) => {
                 replica.pending(to, received).map(ReplicaAnswer::Pending)
@@ -304,7 +322,7 @@ impl StateMachine for Adapter {
     /// Allows compaction only before the conversion, or while the replica serves. A build with a
     /// changed rule must be checked against the records in its log before it replaces that log.
     fn may_compact(&self) -> bool {
-        self.predecessor.is_some() || self.replica.status().serving().is_ok()
+        self.predecessor.is_some() || self.replica.serving().is_ok()
     }
 
     fn review(&mut self) -> Result<(), Halted> {

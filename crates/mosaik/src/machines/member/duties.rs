@@ -1,5 +1,5 @@
 //! The background tasks of every member. They propose the entries that its replica asks for,
-//! compact its log on request, and report disputed digests.
+//! compact its log on request, hand over its leadership if it is in the way, and report disputed digests.
 
 use {
     super::{
@@ -9,15 +9,20 @@ use {
     core::{pin::pin, time::Duration},
     futures::future::join_all,
     mosaik_groups::{Consistency, Groups, sweep::Scope},
-    mosaik_machines::{Timers, View},
+    mosaik_machines::{Status, Timers, View},
     mosaik_node::cluster::Keeper,
-    mosaik_peers::util::inspection::problem_kind,
-    std::sync::Weak,
-    tokio::time::{Instant, sleep, timeout},
+    mosaik_peers::util::inspection::{node, problem_kind},
+    mosaik_topics::wire::unix_ms,
+    std::{sync::Weak, time::SystemTime},
+    tokio::time::{Instant, sleep, sleep_until, timeout},
 };
 
 /// How often a busy replica is polled for entries to propose, and a failed proposal is retried.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The longest sleep before a timer, which bounds its delay if the clock is set forward.
+const MAX_TIMER_SLEEP: Duration = Duration::from_mins(1);
+/// How long a paused leader waits for the other members' reports, before it hands over.
+const PAUSE_PATIENCE: Duration = Duration::from_secs(2);
 /// How long a dispute lasts before it is reported. A shorter one is only waiting for another vote.
 const DISPUTE_REPORT_DELAY: Duration = Duration::from_secs(3);
 
@@ -36,13 +41,28 @@ pub(super) async fn propose(host: Host, first: Host, keeper: Option<Weak<Keeper>
     let (started, mut timers) = (Instant::now(), Timers::default());
     let mut status = host.status.clone();
     let mut leadership = host.group.shared().leadership.subscribe();
+    let (bonds, mut has_tasks) = (host.group.bonds(), host.has_tasks.subscribe());
     loop {
         let is_online = leadership.borrow_and_update().online;
-        let mut is_busy = status.borrow_and_update().is_busy;
+        let lineage = host.restorable_lineage();
+        let (mut is_busy, timer_ms) = {
+            let status = status.borrow_and_update();
+            let timer_ms = status.next_timer_ms.filter(|_| !status.is_held(lineage));
+            (status.is_busy, timer_ms)
+        };
+        let time_ms = unix_ms(SystemTime::now());
+        let alarm = timer_ms.map(|due_ms| match due_ms.saturating_sub(time_ms) {
+            0 => Instant::now() + POLL_INTERVAL,
+            left => Instant::now() + MAX_TIMER_SLEEP.min(Duration::from_millis(left)),
+        });
         let view = View {
             now: started.elapsed(),
             leads: host.leads(),
+            time_ms,
             voters: host.voters(),
+            peers: bonds.all_peers().iter().map(node).collect(),
+            lineage,
+            has_tasks: *has_tasks.borrow_and_update(),
             has_topic,
             may_found: host.shard.index == 0
                 || first.status.borrow().serving().is_ok()
@@ -63,11 +83,41 @@ pub(super) async fn propose(host: Host, first: Host, keeper: Option<Weak<Keeper>
             Err(_) if host.group.shared().has_ended() => return,
             Err(_) => is_busy = true,
         }
+        let is_held_here = !host.group.shared().is_dormant();
         tokio::select! {
             Ok(()) = leadership.changed() => {}
             Ok(()) = status.changed() => {}
-            () = sleep(POLL_INTERVAL), if is_busy && !host.group.shared().is_dormant() => {}
-            else => return,
+            Ok(()) = has_tasks.changed() => {}
+            () = bonds.changed() => {}
+            () = sleep(POLL_INTERVAL), if is_busy && is_held_here => {}
+            () = sleep_until(alarm.unwrap_or(started)), if alarm.is_some() && is_held_here => {}
+            () = host.group.ended() => return,
+        }
+    }
+}
+
+/// Hands the leadership over if this member's clock is wrong, or if the member is paused while a
+/// voter is not. That voter can then record a digest, which ends the pause.
+#[mosaik_macros::precompiled]
+pub(super) async fn hand_over(host: Host) {
+    let is_unfit = |status: &Status| status.clock_offset_ms.is_some() || status.pause.is_some();
+    while host.wait_for(is_unfit).await {
+        if host.status.borrow().clock_offset_ms.is_some() && host.leads().is_some() {
+            host.group.transfer_leadership(None);
+        }
+        let position = |status: &Status| Some(status.pause.as_ref()?.position);
+        let paused_at = position(&host.status.borrow());
+        sleep(PAUSE_PATIENCE).await;
+        let pause = host.status.borrow().pause.clone();
+        let Some(pause) = pause.filter(|pause| Some(pause.position) == paused_at) else {
+            continue;
+        };
+        let (group, bonds) = (host.group.status(), host.group.bonds());
+        let mut voters = group.voters().map(|voter| voter.peer);
+        let successor =
+            voters.find(|peer| bonds.contains_peer(peer) && !pause.reported.contains(&node(peer)));
+        if successor.is_some() && host.leads().is_some() {
+            host.group.transfer_leadership(successor);
         }
     }
 }

@@ -7,7 +7,7 @@ use {
     core::time::Duration,
     futures::future::select_all,
     mosaik_groups::Consistency,
-    mosaik_machines::{Build, Entry, Link, MAX_COMMAND_BYTES, Reply},
+    mosaik_machines::{Build, Caller, Entry, Link, MAX_COMMAND_BYTES, Reply},
     mosaik_peers::util::inspection::problem_kind,
     std::{collections::BTreeMap, sync::Arc},
     tokio::{
@@ -117,6 +117,7 @@ impl Exchange {
                 if expects
                     && !status.is_outbox_full
                     && bytes < MAX_COMMAND_BYTES
+                    && self.host.penalty.check(|| Caller::Shard(from)).is_ok()
                     && let Some(pending) = sender.read(&self.host, pair.received).await
                 {
                     match pending.delivery(&self.build, active) {

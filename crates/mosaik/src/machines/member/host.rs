@@ -1,7 +1,10 @@
 //! [`Host`]: a member's group for one shard, as its service and its tasks use it.
 
 use {
-    super::adapter::{Adapter, Local, ReplicaAnswer, ReplicaQuery},
+    super::{
+        adapter::{Adapter, Local, ReplicaAnswer, ReplicaQuery},
+        penalty::Penalty,
+    },
     crate::machines::{Error, Types, raw::Raw},
     bytes::Bytes,
     core::sync::atomic::AtomicU64,
@@ -10,12 +13,15 @@ use {
     mosaik_machines::{Boxed, Encoded, Entry, Page, Reply, Shard, Status},
     mosaik_peers::util::{
         inspection::{node, report::Problem},
-        report,
+        report, spawn_blocking,
     },
     mosaik_primitives::Digest,
     std::sync::Arc,
-    tokio::sync::watch,
+    tokio::sync::{Semaphore, watch},
 };
+
+/// Limits the queries that run on frozen copies, so that slow ones leave threads for saving states.
+static QUERY_THREADS: Semaphore = Semaphore::const_new(32);
 
 #[derive(Clone)]
 pub(super) struct Host {
@@ -26,6 +32,10 @@ pub(super) struct Host {
     pub(super) index: Arc<AtomicU64>,
     /// The prefix of every entry.
     pub(super) marker: &'static [u8],
+    pub(super) is_on_server: bool,
+    /// Whether the program has given this member a task for the leader.
+    pub(super) has_tasks: watch::Sender<bool>,
+    pub(super) penalty: Penalty,
 }
 
 impl Host {
@@ -47,6 +57,12 @@ impl Host {
 
     pub(super) fn lineage(&self) -> Option<Digest> {
         self.group.shared().status.lock().lineage
+    }
+
+    /// Returns the lineage on a server, where only a restore or a recovery changes it.
+    pub(super) fn restorable_lineage(&self) -> Option<Digest> {
+        self.is_on_server
+            .then(|| self.lineage().unwrap_or(Digest::zero()))
     }
 
     pub(super) fn voters(&self) -> Vec<Digest> {
@@ -100,6 +116,12 @@ impl Host {
     pub(super) fn execute(&self, command: Bytes) -> Boxed<Result<Reply, Error>> {
         let (executed, host) = (self.group.execute_with_result(Raw(command)), self.clone());
         Box::pin(executed.map(move |executed| match executed {
+            Ok(Some(Local(Ok(ReplicaAnswer::Reply(Reply::Withheld))))) => {
+                Err(Error::Unknown(match host.types() {
+                    Err(Error::Unavailable(why)) => why,
+                    _ => "the member has not been serving".to_owned(),
+                }))
+            }
             Ok(Some(Local(Ok(ReplicaAnswer::Reply(reply))))) => Ok(reply),
             Ok(_) | Err(CommandError::NoResult(_)) => Err(Error::Unknown(
                 host.why_unavailable(&"the member has not applied the command itself"),
@@ -122,11 +144,41 @@ impl Host {
     pub(super) async fn answer(
         self,
         query: Encoded,
+        sender: Option<String>,
         consistency: Consistency,
     ) -> Result<Option<Bytes>, Error> {
-        match self.ask(ReplicaQuery::Query(query), consistency).await? {
-            ReplicaAnswer::Answer(answer) => Ok(answer),
+        let (question, bytes) = (
+            ReplicaQuery::Query(query.clone(), sender.clone()),
+            query.bytes,
+        );
+        let copy = match self.ask(question, consistency).await? {
+            ReplicaAnswer::Answer(answer) => return Ok(answer),
+            ReplicaAnswer::Frozen(copy) => copy,
             _ => unreachable!("a query gets an answer"),
+        };
+        let permit = QUERY_THREADS.acquire().await;
+        let answered = spawn_blocking(move || {
+            let _permit = permit;
+            copy.query(&bytes, sender.as_deref())
+        });
+        answered.await.map_err(|_| Error::Closed)?.map(Some)
+    }
+
+    /// Lets timers and tasks run after a restore. Returns whether any were waiting.
+    pub(super) async fn resume(&self) -> Result<bool, Error> {
+        self.ask(ReplicaQuery::Nothing, Consistency::Strong).await?;
+        let (lineage, status) = (self.restorable_lineage(), self.status.borrow().clone());
+        let Some(lineage) = lineage.filter(|_| status.is_held(lineage)) else {
+            return Ok(false);
+        };
+        let entry = Entry::Resume {
+            era: status.era,
+            lineage,
+            has_tasks: status.has_tasks,
+        };
+        match self.propose(&entry).await? {
+            Reply::Done => Ok(true),
+            _ => Err(Error::Unavailable("the leader has changed".to_owned())),
         }
     }
 

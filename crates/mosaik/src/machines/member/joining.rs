@@ -16,7 +16,7 @@ use {
     },
     mosaik_state::cluster::MachineDescription,
     std::sync::Arc,
-    tokio::sync::Notify,
+    tokio::sync::{Notify, watch},
 };
 
 /// The settings that all shards share.
@@ -56,9 +56,14 @@ impl Joining<'_> {
             discovery.links().probes().name().to_owned(),
         );
         let (own, overruled) = (build.clone(), config.overruled);
+        let skipped = config.skipped.iter();
+        let skipped = skipped.filter(|(index, _)| *index == shard.index);
+        let skipped: Vec<_> = skipped.map(|(_, position)| *position).collect();
+        let penalty = published.penalty.clone();
         let adapter = move || {
             let replica = Replica::new(own.clone(), member, random_u64(), &label)
                 .of_shard(shard)
+                .skipping(skipped.clone())
                 .overruling(overruled);
             let predecessor = predecessor.as_ref().map(|make| (make(), own.types.clone()));
             Adapter::new(replica, published.clone(), predecessor)
@@ -113,6 +118,9 @@ impl Joining<'_> {
             status,
             index,
             marker,
+            is_on_server: keeper.is_some(),
+            has_tasks: watch::Sender::new(false),
+            penalty,
         })
     }
 }

@@ -7,7 +7,8 @@ use {
     core::{panic::AssertUnwindSafe, time::Duration},
     futures::{FutureExt, future::ready},
     mosaik_groups::Consistency,
-    mosaik_machines::{Boxed, Encoded, Entry, Leader, Reply},
+    mosaik_machines::{Boxed, Caller, Encoded, Entry, Leader, Reply, Status},
+    mosaik_primitives::Digest,
     std::sync::Weak,
     tokio::time::{Instant, sleep},
 };
@@ -19,6 +20,14 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Starts a task in an era. The task's error is for the log.
 pub(super) type Task = Box<dyn FnMut(u64) -> Boxed<Result<(), String>> + Send>;
+
+/// Returns whether a task may run while this member leads, given [`Host::restorable_lineage`].
+pub(super) type Condition = fn(&Status, Option<Digest>) -> bool;
+
+/// Returns whether the log allows the program's tasks, and has noted that there are some.
+pub(super) fn may_run_program(status: &Status, lineage: Option<Digest>) -> bool {
+    lineage.is_none() || status.has_tasks && status.lineage == lineage
+}
 
 /// A weak reference to the member behind a `Term`, because the program may keep the `Term` after it
 /// has dropped the member.
@@ -33,19 +42,23 @@ impl Leader for WeakLeader {
     }
 
     fn propose(&self, entry: &Entry) -> Boxed<Result<Reply, Error>> {
-        match self.service.upgrade() {
-            Some(service) => service.hosts[self.shard].propose(entry),
-            None => Box::pin(ready(Err(Error::TermEnded))),
+        let Some(service) = self.service.upgrade() else {
+            return Box::pin(ready(Err(Error::TermEnded)));
+        };
+        let host = &service.hosts[self.shard];
+        match host.penalty.check(|| Caller::Leader) {
+            Ok(()) => host.propose(entry),
+            Err(why) => Box::pin(ready(Err(why))),
         }
     }
 
     fn query(&self, query: Encoded) -> Boxed<Result<Option<Bytes>, Error>> {
         match self.service.upgrade() {
-            Some(service) => Box::pin(
-                service.hosts[self.shard]
-                    .clone()
-                    .answer(query, Consistency::Weak),
-            ),
+            Some(service) => Box::pin(service.hosts[self.shard].clone().answer(
+                query,
+                None,
+                Consistency::Weak,
+            )),
             None => Box::pin(ready(Err(Error::TermEnded))),
         }
     }
@@ -57,18 +70,23 @@ impl Leader for WeakLeader {
 
 impl Host {
     /// Returns the era in which this member leads and has applied all earlier commands.
-    fn era(&self) -> Option<u64> {
-        let term = self.leads()?;
-        self.status.borrow().era_of(term)
+    fn era(&self, may_run: Condition) -> Option<u64> {
+        let (term, lineage) = (self.leads()?, self.restorable_lineage());
+        let status = self.status.borrow();
+        status.era_of(term).filter(|_| may_run(&status, lineage))
     }
 
-    async fn wait_for_era(&self, is_wanted: impl Fn(Option<u64>) -> bool) -> Option<u64> {
+    async fn wait_for_era(
+        &self,
+        may_run: Condition,
+        is_wanted: impl Fn(Option<u64>) -> bool,
+    ) -> Option<u64> {
         let mut status = self.status.clone();
         let mut leadership = self.group.shared().leadership.subscribe();
         loop {
             status.mark_unchanged();
             leadership.mark_unchanged();
-            let era = self.era();
+            let era = self.era(may_run);
             if is_wanted(era) {
                 return era;
             }
@@ -82,9 +100,9 @@ impl Host {
 }
 
 #[mosaik_macros::precompiled]
-pub(super) async fn run(host: Host, mut task: Task) {
+pub(super) async fn run(host: Host, mut task: Task, may_run: Condition) {
     let mut logged_at = None::<Instant>;
-    while let Some(era) = host.wait_for_era(|era| era.is_some()).await {
+    while let Some(era) = host.wait_for_era(may_run, |era| era.is_some()).await {
         let attempts = async {
             loop {
                 // `AssertUnwindSafe` holds because a panic drops the task's own state.
@@ -106,7 +124,7 @@ pub(super) async fn run(host: Host, mut task: Task) {
         };
         tokio::select! {
             biased;
-            _ = host.wait_for_era(|now| now != Some(era)) => {}
+            _ = host.wait_for_era(may_run, |now| now != Some(era)) => {}
             () = attempts => {}
         }
     }

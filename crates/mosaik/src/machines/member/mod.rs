@@ -1,12 +1,14 @@
 //! [`Member`]: runs a machine's replica in a group, and serves its clients.
 //!
 //! Each shard has a group. `adapter` is the group's state machine, and `host` is the handle through
-//! which everything else uses the group. `service` answers clients, and `unsent` keeps the outcomes
+//! which everything else uses the group. `service` answers clients, `activation` has its part in
+//! an upgrade, `penalty` slows the callers of panicking commands down, and `unsent` keeps the outcomes
 //! that did not fit into an answer. `duties`, `export` and `exchange` are the library's background
 //! tasks; `exchange` reads other shards through `neighbours`. `leading` runs `export`, `exchange`
 //! and the program's tasks while this member leads. `joining` and `running` start all of these. A
 //! `predecessor` is the plain state machine that a group had before it became a machine.
 
+mod activation;
 mod adapter;
 mod duties;
 mod exchange;
@@ -15,6 +17,7 @@ mod host;
 mod joining;
 mod leading;
 mod neighbours;
+mod penalty;
 mod predecessor;
 mod running;
 pub(super) mod service;
@@ -148,7 +151,7 @@ impl<M: Machine> Member<M> {
         )?;
         let connection = Connection::new(network, name, config, Arc::downgrade(&running.service));
         Ok(Self {
-            client: ClientOf::<M>::over(connection),
+            client: ClientOf::<M>::over(connection).with_keys_of::<M>(),
             running,
         })
     }
@@ -158,6 +161,9 @@ impl<M: Machine> Member<M> {
     ///
     /// If the task fails or panics while the term lasts, it starts again after 100 ms, and the
     /// error is logged. After `Ok`, it starts again in the next term.
+    ///
+    /// After the servers have been restored from a backup, the task waits for
+    /// [`resume`](super::Client::resume), because it could repeat its effects.
     ///
     /// With shards, a task runs for each shard that this member leads, and its `Term` is that
     /// shard's.
@@ -173,7 +179,7 @@ impl<M: Machine> Member<M> {
                 let term = Term::new(Arc::clone(&leader), era);
                 Box::pin(task.lock()(term).map_err(|why| why.to_string()))
             };
-            self.running.lead(host, Box::new(start));
+            self.running.lead_for_program(host, Box::new(start));
         }
     }
 

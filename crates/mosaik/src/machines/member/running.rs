@@ -112,6 +112,7 @@ impl Running {
                 keeper.map(Arc::downgrade),
             ));
             running.spawn(duties::compact(host.clone(), network.groups().clone()));
+            running.spawn(duties::hand_over(host.clone()));
             running.spawn(duties::report_disputes(host.clone()));
             let exchange = Exchange {
                 host: host.clone(),
@@ -159,7 +160,13 @@ impl Running {
     }
 
     pub(super) fn lead(&self, host: &Host, task: leading::Task) {
-        self.spawn(leading::run(host.clone(), task));
+        self.spawn(leading::run(host.clone(), task, |_, _| true));
+    }
+
+    /// Like [`Self::lead`], for a task of the program, which waits after a restore.
+    pub(super) fn lead_for_program(&self, host: &Host, task: leading::Task) {
+        host.has_tasks.send_replace(true);
+        self.spawn(leading::run(host.clone(), task, leading::may_run_program));
     }
 
     #[mosaik_macros::precompiled]

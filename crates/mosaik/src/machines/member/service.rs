@@ -1,19 +1,16 @@
 //! [`Service`]: admits and answers the requests of a machine's clients.
 
 use {
-    super::{
-        adapter::{ReplicaAnswer, ReplicaQuery},
-        host::Host,
-        unsent::Unsent,
-    },
+    super::{adapter::ReplicaQuery, host::Host, unsent::Unsent},
     crate::machines::{
         Error, Types,
         client::Connection,
         wire::{Answer, Call, MAX_BATCH, Refusal, Request, Response},
     },
+    bytes::Bytes,
     core::{sync::atomic::Ordering, time::Duration},
     mosaik_groups::Consistency,
-    mosaik_machines::{Batch, Build, Encoded, Entry, Order, Origin, Refused, Reply, Shard},
+    mosaik_machines::{Batch, Build, Caller, Encoded, Entry, Order, Origin, Refused, Reply, Shard},
     mosaik_messaging::functions::Functions,
     mosaik_node::cluster::Keeper,
     mosaik_peers::{
@@ -33,12 +30,11 @@ use {
         topics::Turn,
     },
     std::sync::{Arc, Weak},
-    tokio::time::{Instant, sleep, timeout},
+    tokio::time::timeout,
 };
 
 /// How long a request waits for outputs, or for the voters' statements.
 pub(in crate::machines) const POLL: Duration = Duration::from_secs(2);
-const ACTIVATION_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(in crate::machines) struct Service {
     /// One for each shard, in order.
@@ -82,6 +78,18 @@ fn scoped_to(owner: &[u8], number: u128) -> u128 {
     u128::from_le_bytes(prefix(&digest))
 }
 
+fn service_name(holder: Option<Holder>) -> Option<String> {
+    match holder {
+        Some(Holder::Service(name)) => Some(name),
+        _ => None,
+    }
+}
+
+fn check_count(commands: usize) -> Result<(), Error> {
+    let too_many = || Error::Invalid("the batch has too many commands".to_owned());
+    (commands <= MAX_BATCH).ok_or_else(too_many)
+}
+
 /// One request, as admission sees it.
 struct Incoming<'a> {
     service: &'a Service,
@@ -123,7 +131,7 @@ impl request::Request for Incoming<'_> {
             .permit(client, self.need, &self.service.target)
             .await?;
         if self.need == Need::Manage {
-            let action = "activate a machine's version or accept its loss";
+            let action = "activate a machine's version, resume it or accept its loss";
             keeper.check_operator(client, action).await?;
         }
         Ok(())
@@ -195,7 +203,7 @@ impl Service {
             (None, [only]) => (only, call.shard.is_none()),
             (None, all) => {
                 let online = all.iter().find(|host| host.online().is_ok());
-                let is_for_any = matches!(call.request, Request::Hello | Request::Version);
+                let is_for_any = call.request.is_for_any_shard();
                 (
                     online.unwrap_or(&all[0]),
                     call.shard.is_none() && is_for_any,
@@ -277,7 +285,12 @@ impl Service {
                 host.ask(ReplicaQuery::Nothing, Consistency::Strong).await?;
                 Answer::Done
             }
-            Request::Execute(..) | Request::Query(_) if types != Some(active.id()) => {
+            Request::Execute(..)
+            | Request::Query(_)
+            | Request::RouteCommands(_)
+            | Request::RouteQuery(_)
+                if types != Some(active.id()) =>
+            {
                 Answer::OtherVersion
             }
             Request::Execute(turn, orders) => match host.lineage() {
@@ -289,16 +302,37 @@ impl Service {
             },
             Request::Unsent(turn, count) => self.unsent.next(self.id_of(client), &turn, count),
             Request::Query(bytes) => {
-                let types = active.id();
-                let answer = host
-                    .clone()
-                    .answer(Encoded { types, bytes }, Consistency::Strong);
+                let (types, sender) = (active.id(), service_name(self.holder(client)));
+                let query = Encoded { types, bytes };
+                let answer = host.clone().answer(query, sender, Consistency::Strong);
                 answer.await?.map_or(Answer::OtherVersion, Answer::Answered)
+            }
+            Request::RouteCommands(commands) => {
+                check_count(commands.len())?;
+                let route =
+                    |bytes: &Bytes| self.build.route_command(&active, bytes, host.shard.count);
+                Answer::Routes(commands.iter().map(route).collect())
+            }
+            Request::RouteQuery(bytes) => Answer::Routes(vec![self.build.route_query(
+                &active,
+                &bytes,
+                host.shard.count,
+            )]),
+            Request::PrepareActivation(version) => {
+                let entry = host.prepare_activation(version).await?;
+                entry.map_or(Answer::Done, |_| Answer::Prepared)
+            }
+            Request::Resume => {
+                let has_resumed = host.resume().await?;
+                if has_resumed {
+                    self.audit(host, client, format_args!("resumed"));
+                }
+                Answer::Resumed(has_resumed.into())
             }
             Request::Outputs(_) if self.keeper.is_some() => Answer::InTopic,
             Request::Outputs(count) => self.outputs(host, count).await?,
             Request::Activate(version) => {
-                Self::activate(host, version).await?;
+                host.activate(version).await?;
                 self.audit(host, client, format_args!("activated version {version} of"));
                 Answer::Done
             }
@@ -314,6 +348,10 @@ impl Service {
                 Answer::Resumed(count)
             }
         })
+    }
+
+    fn holder(&self, client: Option<&PeerInfo>) -> Option<Holder> {
+        Some(self.discovery.access()?.holder(client?)?.0)
     }
 
     fn id_of(&self, client: Option<&PeerInfo>) -> PeerId {
@@ -345,24 +383,23 @@ impl Service {
         orders: Vec<Option<Order>>,
         client: Option<&PeerInfo>,
     ) -> Result<Answer, Error> {
-        if orders.len() > MAX_BATCH {
-            return Err(Error::Invalid("the batch has too many commands".to_owned()));
-        }
-        let holder = self.discovery.access().zip(client);
-        let holder = holder.and_then(|(access, client)| Some(access.holder(client)?.0));
+        check_count(orders.len())?;
+        let holder = self.holder(client);
         // Scope ids to a service and sessions to a node, so that no client gets another's outcomes.
         let owner = holder.as_ref().map_or_default(Holder::id_scope);
-        let sender = match holder {
-            Some(Holder::Service(name)) => Some(name),
-            _ => None,
-        };
+        let sender = service_name(holder);
         let peer = self.id_of(client);
         // Scope sessions to the lineage too. A merge submits the batches of a losing fork again,
         // and they must not count as late ones.
+        let scope = lineage.derive(peer.as_bytes());
+        // The upper half tells the client's node, for `Caller::client`.
+        let node = u128::from_le_bytes(prefix(&scope)) << 64;
         let own_turn = Turn {
-            session: scoped_to(lineage.derive(peer.as_bytes()).as_bytes(), turn.session),
+            session: node | scoped_to(scope.as_bytes(), turn.session) >> 64,
             ..turn
         };
+        let caller = || Caller::client(sender.as_deref(), &own_turn);
+        host.penalty.check(caller)?;
 
         let (ids, mut commands): (Vec<_>, Vec<_>) = orders
             .into_iter()
@@ -371,7 +408,7 @@ impl Service {
                 None => (None, Err(Refused::Omitted.into())),
             })
             .unzip();
-        self.build.check_commands(active, &mut commands);
+        self.build.check_commands(active, host.shard, &mut commands);
         let orders = ids.iter().zip(&commands).map(|(id, command)| {
             Some(Order {
                 id: id.map(|id| scoped_to(owner.as_bytes(), id)),
@@ -414,32 +451,5 @@ impl Service {
         // Use a strong read. A lagging replica would mistake the reader's position for one from
         // another history.
         Ok(Answer::Page(host.page(count, Consistency::Strong).await?))
-    }
-
-    async fn activate(host: &Host, version: u32) -> Result<(), Error> {
-        let deadline = Instant::now() + POLL;
-        let Ok(Reply::Roll(roll)) = host.propose(&Entry::RollCall).await else {
-            return Err(Error::Unavailable("the machine has no majority".to_owned()));
-        };
-        loop {
-            let question = ReplicaQuery::Activation {
-                version,
-                roll,
-                voters: host.voters(),
-            };
-            let why = match host.ask(question, Consistency::Weak).await {
-                Ok(ReplicaAnswer::Activation(Some(entry))) => match host.propose(&entry).await? {
-                    Reply::Done => return Ok(()),
-                    Reply::NotActivated(why) => why,
-                    _ => Error::Unavailable("the leader has changed".to_owned()),
-                },
-                Ok(_) => return Ok(()),
-                Err(why) => why,
-            };
-            if !matches!(why, Error::VotersLackVersion { .. }) || Instant::now() >= deadline {
-                return Err(why);
-            }
-            sleep(ACTIVATION_INTERVAL).await;
-        }
     }
 }

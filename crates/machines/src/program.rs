@@ -1,0 +1,245 @@
+//! [`Program`]: a machine's state at one version, behind a trait object.
+
+use {
+    crate::{
+        Context, Error, MAX_OUTPUT_BYTES, Machine, Shard, Skipped, Stopped, Types,
+        context::{Call, Cause, Effect, Hashed},
+        fingerprint::Fingerprint,
+        requests::{check_key, decode_request, for_request},
+        types::Codec,
+    },
+    bytes::Bytes,
+    core::{any::Any, fmt},
+    std::sync::Arc,
+};
+
+/// What a machine applies.
+#[derive(Clone, Copy)]
+pub(crate) struct Input<'a> {
+    pub(crate) command: &'a [u8],
+    /// Set if this shard has called the command.
+    pub(crate) reply: Option<&'a Result<Bytes, Skipped>>,
+}
+
+/// What a command has done, besides changing the state.
+#[derive(Clone, Debug)]
+pub(crate) struct Applied {
+    /// Empty for a reply.
+    pub(crate) outcome: Hashed,
+    pub(crate) effects: Vec<Effect>,
+}
+
+/// A copy of a machine, which answers queries on any thread.
+#[derive(Clone)]
+pub struct Frozen(pub(crate) Arc<dyn Program>, pub(crate) Shard);
+
+impl fmt::Debug for Frozen {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Frozen").finish_non_exhaustive()
+    }
+}
+
+impl Frozen {
+    /// Answers a query in the version of the copy.
+    pub fn query(&self, query: &[u8], sender: Option<&str>) -> Result<Bytes, Error> {
+        self.0.query(query, sender, self.1)
+    }
+}
+
+/// A machine at one version. All values are in that version's shapes.
+pub(crate) trait Program: Send + Sync {
+    /// Changes to the version `types`, without upgrading the state.
+    fn adopt(&mut self, types: &Types) -> Result<(), Stopped>;
+
+    fn apply(&mut self, input: Input<'_>, call: Call<'_>) -> Result<Applied, Stopped>;
+
+    /// Returns the fingerprint that a command has in the version `types`.
+    fn fingerprint_command(&self, command: &[u8], types: &Types) -> Option<u64>;
+
+    fn query(&self, query: &[u8], sender: Option<&str>, shard: Shard) -> Result<Bytes, Error>;
+
+    fn gauges(&self) -> Vec<(&'static str, f64)>;
+
+    fn upgrade(&mut self, to: u32);
+
+    fn freeze(&self) -> Option<Box<dyn Program>>;
+
+    /// Hashes the state, and checks that the version can express it.
+    fn fingerprint(&self) -> Result<Fingerprint, Stopped>;
+
+    fn save(&self) -> Result<Bytes, Stopped>;
+
+    fn restore(&mut self, state: &[u8]) -> Result<(), Stopped>;
+
+    #[cfg_attr(not(feature = "simulation"), expect(dead_code))]
+    fn machine(&self) -> &dyn Any;
+}
+
+struct Codecs<M: Machine> {
+    version: u32,
+    state: Codec<M>,
+    command: Codec<M::Command>,
+    outcome: Codec<M::Outcome>,
+    query: Codec<M::Query>,
+    answer: Codec<M::Answer>,
+    output: Codec<M::Output>,
+}
+
+impl<M: Machine> Codecs<M> {
+    fn new(types: &Types) -> Arc<Self> {
+        Arc::new(Self {
+            version: types.version(),
+            state: Codec::new(types.state()),
+            command: Codec::new(types.command()),
+            outcome: Codec::new(types.outcome()),
+            query: Codec::new(types.query()),
+            answer: Codec::new(types.answer()),
+            output: Codec::new(types.output()),
+        })
+    }
+
+    fn unreadable(&self, what: &'static str) -> impl FnOnce(String) -> Stopped {
+        let version = self.version;
+        move |reason| Stopped::Unreadable {
+            version,
+            what,
+            reason,
+        }
+    }
+
+    fn misfit(&self, what: &'static str) -> impl FnOnce(String) -> Stopped {
+        let version = self.version;
+        move |reason| Stopped::NotInVersion {
+            version,
+            what,
+            reason,
+        }
+    }
+}
+
+pub(crate) struct Typed<M: Machine> {
+    machine: M,
+    codecs: Arc<Codecs<M>>,
+}
+
+impl<M: Machine> Typed<M> {
+    pub(crate) fn new(machine: M, types: &Types) -> Self {
+        Self {
+            machine,
+            codecs: Codecs::new(types),
+        }
+    }
+}
+
+impl<M: Machine> Program for Typed<M> {
+    fn adopt(&mut self, types: &Types) -> Result<(), Stopped> {
+        self.codecs = Codecs::new(types);
+        let codecs = &self.codecs;
+        for (what, checked) in [
+            ("the state", codecs.state.check_reads()),
+            ("the commands", codecs.command.check_reads()),
+            ("the queries", codecs.query.check_reads()),
+            ("the state", codecs.state.check_extends()),
+            ("the commands", codecs.command.check_extends()),
+            ("the outcomes", codecs.outcome.check_extends()),
+            ("the outputs", codecs.output.check_extends()),
+        ] {
+            checked.map_err(codecs.unreadable(what))?;
+        }
+        Ok(())
+    }
+
+    fn apply(&mut self, input: Input<'_>, call: Call<'_>) -> Result<Applied, Stopped> {
+        let codecs = &*self.codecs;
+        let command = codecs.command.decode(input.command);
+        let command = command.map_err(codecs.unreadable("a command"))?;
+        let mut cx = Context {
+            call,
+            outputs: &codecs.output,
+            commands: &codecs.command,
+        };
+        let outcome = if let Some(reply) = input.reply {
+            let reply = match reply {
+                Ok(outcome) => {
+                    let outcome = codecs.outcome.decode(outcome);
+                    Ok(outcome.map_err(codecs.unreadable("a reply"))?)
+                }
+                Err(skipped) => Err(skipped.clone()),
+            };
+            self.machine.replied(command, reply, &mut cx);
+            Ok(Hashed::default())
+        } else {
+            let outcome = self.machine.apply(command, &mut cx);
+            codecs.outcome.encode_with_fingerprint(&outcome)
+        };
+        if let Some((what, reason)) = cx.call.misfit {
+            return Err(codecs.misfit(what)(reason));
+        }
+        let outcome = outcome.map_err(codecs.misfit("an outcome"))?;
+        assert!(
+            cx.call.cause != Cause::Call || outcome.bytes.len() <= MAX_OUTPUT_BYTES,
+            "the outcome of a call exceeds {MAX_OUTPUT_BYTES} bytes"
+        );
+        let effects = cx.call.effects;
+        Ok(Applied { outcome, effects })
+    }
+
+    fn fingerprint_command(&self, command: &[u8], types: &Types) -> Option<u64> {
+        let command = self.codecs.command.decode(command).ok()?;
+        let found = crate::fingerprint::fingerprint(&command, types.command());
+        Some(found.ok()?.hash)
+    }
+
+    fn query(&self, query: &[u8], sender: Option<&str>, shard: Shard) -> Result<Bytes, Error> {
+        for_request(|| {
+            let query = decode_request(&self.codecs.query, query)?;
+            check_key(M::query_key(&query), shard)?;
+            let answer = self.machine.query_from(query, sender);
+            let encoded = self.codecs.answer.encode(&answer);
+            encoded.map_err(|reason| Error::NotInVersion {
+                active: self.codecs.version,
+                reason: format!("in the answer, {reason}"),
+            })
+        })
+    }
+
+    fn gauges(&self) -> Vec<(&'static str, f64)> {
+        // A panic has been logged, and leaves no gauges.
+        for_request(|| Ok(self.machine.gauges())).unwrap_or_default()
+    }
+
+    fn upgrade(&mut self, to: u32) {
+        self.machine.upgrade(to);
+    }
+
+    fn freeze(&self) -> Option<Box<dyn Program>> {
+        Some(Box::new(Self {
+            machine: self.machine.freeze()?,
+            codecs: Arc::clone(&self.codecs),
+        }))
+    }
+
+    fn fingerprint(&self) -> Result<Fingerprint, Stopped> {
+        let (codec, misfit) = (&self.codecs.state, || self.codecs.misfit("the state"));
+        let found = codec.fingerprint(&self.machine).map_err(misfit())?;
+        if !found.ignored.is_empty() {
+            codec.encode_large(&self.machine).map_err(misfit())?;
+        }
+        Ok(found)
+    }
+
+    fn save(&self) -> Result<Bytes, Stopped> {
+        let saved = self.codecs.state.encode_large(&self.machine);
+        saved.map_err(self.codecs.misfit("the state"))
+    }
+
+    fn restore(&mut self, state: &[u8]) -> Result<(), Stopped> {
+        let machine = self.codecs.state.decode(state);
+        self.machine = machine.map_err(self.codecs.unreadable("the state"))?;
+        Ok(())
+    }
+
+    fn machine(&self) -> &dyn Any {
+        &self.machine
+    }
+}
