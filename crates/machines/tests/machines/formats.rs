@@ -2,10 +2,12 @@
 
 use {
     crate::{
-        chain::v1::Command,
-        group::{Group, deposit},
+        chain::{New, v1::Command},
+        group::{Group, build, deposit, id},
+        shards::v1::Relay,
+        till::{self, Broken, at, submit},
     },
-    mosaik_machines::{Entry, Origin},
+    mosaik_machines::{Entry, Link, Origin, Place, Replica, Shard},
     mosaik_primitives::Digest,
     std::collections::BTreeMap,
 };
@@ -19,16 +21,26 @@ const PINNED: [(&str, u64); 11] = [
     ("lead", 0x0e56_7619_8700_1e74),
     ("mark", 0x105d_dce3_04ca_ec5d),
     ("roll call", 0x9d0e_780f_0470_d7b7),
-    ("snapshot", 0xfbb2_ea2e_e5a2_cbd1),
+    ("snapshot", 0x14e5_2ecd_a942_2a0f),
     ("statement", 0x5d61_600c_a898_6407),
     ("stored", 0xf40c_a6ba_2504_8ee0),
     ("vote", 0x3621_3b12_1ee5_0484),
 ];
 
 const OF_SHARDS: [(&str, u64); 3] = [
-    ("exchange", 0x069a_3bb7_adc7_6c4b),
+    ("exchange", 0x216e_95ff_d12a_bda9),
     ("found shard", 0x684e_0a8e_f0a3_0c58),
-    ("snapshot", 0x99ab_e116_3bd0_94e7),
+    ("snapshot", 0x86fb_c922_b1cf_c631),
+];
+
+const OF_TIMERS_AND_PANICS: [(&str, u64); 7] = [
+    ("absent", 0x7c82_503b_e6b7_7437),
+    ("panicked", 0xaa10_95dd_e3e2_121c),
+    ("published", 0x83b0_d06c_52de_60ab),
+    ("resume", 0x5f94_487a_d43b_fde4),
+    ("skip", 0x10b6_7a82_9c6e_fb46),
+    ("snapshot", 0x648a_4e2c_613b_bc09),
+    ("tick", 0xd3df_a174_ceb0_37c5),
 ];
 
 const fn kind(entry: &Entry) -> &'static str {
@@ -80,6 +92,74 @@ fn the_entries_and_snapshots_of_shards_keep_their_formats() {
     let group = crate::shards::with_every_step();
     let found = BTreeMap::from([("snapshot", group.save(0))]);
     assert_pinned(found, &group, &OF_SHARDS);
+}
+
+#[test]
+fn the_entries_and_snapshots_of_timers_and_panics_keep_their_formats() {
+    let mut group = Group::of::<Broken>(3);
+    (group.lineage, group.unreachable) = (Some(Digest::zero()), vec![2]);
+    group.connect(2, false);
+    let bills = till::Command::Emit("bills".to_owned(), 2);
+    let later = at(1, u64::MAX, bills.clone());
+    submit(&mut group, 10, &[bills.clone(), at(0, 0, bills), later]);
+    crate::timers::publish(&mut group, Link::default());
+    group.settle();
+    // An order keeps a line of the tests out of the snapshot.
+    group.unwanted = vec![(group.log.len() as u64 + 2) * 1_000_000];
+    group.start(1, build::<Broken>(), None, None);
+    while group.step(1).is_some() {}
+    group.do_duties(1);
+    submit(&mut group, 20, &[till::Command::Add(1)]);
+    group.do_duties(1);
+    assert_eq!(group.status(0).skips, 1);
+    let mut found = BTreeMap::from([("snapshot", group.save(0))]);
+    submit(&mut group, 30, &[till::Command::Add(9)]);
+    group.do_duties(0);
+    let report = group.log.pop().unwrap().0.encode();
+    let location = report
+        .windows(6)
+        .position(|text| text == b"crates")
+        .unwrap();
+    found.insert("panicked", report[..location - 1].to_vec());
+    assert_pinned(found, &group, &OF_TIMERS_AND_PANICS);
+}
+
+/// The fixtures have the two histories above as 0.8.0 wrote them: a log, and a snapshot from its middle.
+#[test]
+fn the_logs_and_snapshots_of_0_8_0_open() {
+    type Fixture = (Vec<(Vec<u8>, u64, u64)>, Vec<u8>);
+    let chain = &include_bytes!("../fixtures/chain-0.8.0.bin")[..];
+    let relay = &include_bytes!("../fixtures/shard-0.8.0.bin")[..];
+    for (fixture, build, shard, held) in [
+        (chain, build::<New>(), Shard::default(), (1, 0)),
+        (
+            relay,
+            build::<Relay>(),
+            Shard { index: 1, count: 2 },
+            (0, 1),
+        ),
+    ] {
+        let (log, snapshot): Fixture = postcard::from_bytes(fixture).unwrap();
+        let [replayed, restored] = [None, Some(snapshot)].map(|snapshot| {
+            let mut replica = Replica::new(build.clone(), id(7), 1, "").of_shard(shard);
+            if let Some(snapshot) = snapshot {
+                replica.restore(&snapshot);
+            }
+            for (entry, term, time_ms) in &log[replica.index() as usize..] {
+                let (term, time_ms) = (*term, *time_ms);
+                replica.apply(entry, Place { term, time_ms });
+                replica.take_job().into_iter().for_each(|job| job());
+                // The logs have the old release's digests.
+                assert_eq!(replica.stopped(), None);
+            }
+            replica.status()
+        });
+        assert_eq!(
+            (replayed.held_outputs, replayed.pair(0).unconfirmed()),
+            held
+        );
+        assert_eq!(replayed, restored);
+    }
 }
 
 /// Adds the group's entries to `found`, and compares the kinds that are `pinned`.

@@ -3,12 +3,16 @@
 mod chain;
 mod clients;
 mod digests;
+mod escrow;
 mod formats;
 mod group;
 mod mistakes;
 mod outputs;
+mod panics;
 mod planted;
 mod seeded;
 mod shapes;
 mod shards;
+mod till;
+mod timers;
 mod versions;

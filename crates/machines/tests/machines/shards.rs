@@ -15,7 +15,7 @@ use {
 /// Passes numbers to other shards, and keeps those that arrive.
 macro_rules! relay {
     ($module:ident, $version:literal $(, $new:ident)?) => {
-        mod $module {
+        pub(crate) mod $module {
             use super::*;
 
             #[derive(Default, Serialize, Deserialize)]

@@ -29,13 +29,15 @@ pub(super) enum Key {
     Unknown,
 }
 
+/// The parts of a shard's client that all its copies share.
+type Opened = (Arc<Connection>, Queue);
 type Route = Result<Option<Shard>, Error>;
 
 /// The shards that a client or its clones have used.
 pub(super) struct Shards {
     machine: Arc<Connection>,
     /// By the number of shards and the index.
-    opened: Mutex<BTreeMap<(u32, u32), (Arc<Connection>, Queue)>>,
+    opened: Mutex<BTreeMap<(u32, u32), Opened>>,
 }
 
 impl Shards {
@@ -46,7 +48,7 @@ impl Shards {
         })
     }
 
-    pub(super) fn open(&self, shard: Shard) -> (Arc<Connection>, Queue) {
+    pub(super) fn open(&self, shard: Shard) -> Opened {
         let mut opened = self.opened.lock();
         let parts = opened.entry((shard.count, shard.index)).or_insert_with(|| {
             let connection = self.machine.to_shard(shard);
@@ -55,7 +57,7 @@ impl Shards {
         parts.clone()
     }
 
-    fn follow(&self, route: Route, count: u32) -> Result<(Arc<Connection>, Queue), Error> {
+    fn follow(&self, route: Route, count: u32) -> Result<Opened, Error> {
         let shard = route?.ok_or_else(|| self.machine.other_shards(count))?;
         Ok(self.open(shard))
     }
