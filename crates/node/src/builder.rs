@@ -183,7 +183,9 @@ impl NetworkBuilder {
     /// this in a confidential guest, whose host sets some of them.
     ///
     /// If the tool's `MOSAIK_REQUIRE_NETWORK_TICKET` is set, the node starts only with
-    /// [`require_ticket`](Self::require_ticket), so that it is not open by mistake.
+    /// [`require_ticket`](Self::require_ticket), so that it is not open by mistake. A server does
+    /// not start if `MOSAIK_BACKUP_TO` or another variable for backups is set, because only the
+    /// tool and a `mosaik_cli::Program` make scheduled backups.
     pub fn from_env(network_id: impl Into<NetworkId>) -> Result<Self, Error> {
         let mut builder = Self {
             seeds: environment::seeds()?,
@@ -588,6 +590,7 @@ impl NetworkBuilder {
         self.keepers.validate(self.data_dir.is_some(), is_gated)?;
         self.from_env
             .check_requirement(!self.validators.0.is_empty())?;
+        self.from_env.check_backups(self.keepers.role)?;
         if let Some(file) = &credentials {
             self.validators
                 .0

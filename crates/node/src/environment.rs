@@ -48,6 +48,13 @@ pub const TICKET_RULE: &str = "MOSAIK_REQUIRE_NETWORK_TICKET";
 pub const NETWORK_KEY: &str = "MOSAIK_NETWORK_KEY";
 pub const NETWORK_KEY_FILE: &str = "MOSAIK_NETWORK_KEY_FILE";
 pub const OPEN: &str = "MOSAIK_OPEN";
+/// The variables for scheduled backups, which only the tool's server makes.
+const BACKUPS: [&str; 4] = [
+    "MOSAIK_BACKUP_TO",
+    "MOSAIK_BACKUP_PUBLIC_KEY",
+    "MOSAIK_BACKUP_UNENCRYPTED",
+    "MOSAIK_BACKUP_PLATFORM_CREDENTIALS",
+];
 
 fn invalid(variable: &'static str, problem: impl Display) -> Error {
     let problem = problem.to_string();
@@ -206,6 +213,8 @@ pub(super) struct Deferred {
     data_dir: Option<PathBuf>,
     pub(super) tickets: Vec<TicketFile>,
     has_rule: bool,
+    /// The first of [`BACKUPS`] that is set.
+    backups: Option<&'static str>,
 }
 
 impl Deferred {
@@ -243,6 +252,7 @@ impl Deferred {
             data_dir: path(DATA_DIR),
             tickets: tickets.collect::<Result<_, _>>()?,
             has_rule: path(TICKET_RULE).is_some(),
+            backups: BACKUPS.into_iter().find(|name| path(name).is_some()),
         })
     }
 
@@ -254,6 +264,18 @@ impl Deferred {
             ));
         }
         Ok(())
+    }
+
+    /// A server must not run without the backups that its operator has asked for.
+    pub(super) fn check_backups(&self, role: Option<Role>) -> Result<(), Error> {
+        match self.backups {
+            Some(variable) if role.is_some_and(|role| role != Role::Client) => Err(invalid(
+                variable,
+                "this server would make no backups. Run `mosaik server`, or build the server with \
+                 `mosaik_cli::Program`; otherwise unset the variable",
+            )),
+            _ => Ok(()),
+        }
     }
 
     /// Checks the variable, unless the program has chosen another directory.

@@ -118,4 +118,31 @@ fn only_a_program_that_opts_in_reads_the_variables() {
         assert!(!program.wait(seconds(60)).success());
         says(&program, &format!("{}: ", setting.0));
     }
+
+    // A server refuses the backups that it would not make, and a client ignores them.
+    for variable in [
+        "MOSAIK_BACKUP_TO",
+        "MOSAIK_BACKUP_PUBLIC_KEY",
+        "MOSAIK_BACKUP_UNENCRYPTED",
+        "MOSAIK_BACKUP_PLATFORM_CREDENTIALS",
+    ] {
+        let mut server = start(&[
+            ("MOSAIK_ROLE", "server:1"),
+            ("MOSAIK_DATA_DIR", "unused"),
+            (variable, "1"),
+        ]);
+        assert!(!server.wait(seconds(60)).success());
+        let refusal = says(&server, &format!("{variable}: "));
+        assert!(refusal.contains("mosaik_cli::Program"), "{refusal}");
+    }
+    drop(program);
+    let client = start(&[
+        ("MOSAIK_PEERS", "localhost:4433,127.0.0.1:4434"),
+        ("MOSAIK_PORT", "4433"),
+        ("MOSAIK_EXTERNAL_ADDRESS", "127.0.0.9:5000"),
+        ("MOSAIK_LOCATION", "eu/paris"),
+        ("MOSAIK_ROLE", "client"),
+        ("MOSAIK_BACKUP_TO", "backups"),
+    ]);
+    says(&client, "running as ");
 }
