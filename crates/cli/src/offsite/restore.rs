@@ -46,12 +46,12 @@ pub(super) fn is_waiting(data_dir: &Path) -> bool {
 
 /// Returns whether the directory's node, running or not, has never been part of a cluster.
 pub(super) async fn is_blank(data_dir: &Path) -> Result<bool, Failure> {
-    Ok(!has_store(data_dir)
-        || match &control::status(data_dir).await?.groups[..] {
-            [] => true,
-            [registry] => registry.lineage.is_none(),
-            _ => false,
-        })
+    if !has_store(data_dir) {
+        return Ok(true);
+    }
+    // Besides the registry, a blank server has a group for each shard of its program's machines.
+    let groups = control::status(data_dir).await?.groups;
+    Ok(groups.iter().all(|group| group.lineage.is_none()))
 }
 
 async fn fetch(

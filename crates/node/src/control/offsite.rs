@@ -8,8 +8,8 @@ use {
     std::{fs, path::Path},
 };
 
-/// Removes a server's store if it holds nothing but an unused registry, and returns whether it did.
-/// The identity stays. Blocks.
+/// Removes a server's store if no group but an unused registry has formed in it, and returns whether
+/// it did. The identity stays. Blocks.
 pub fn discard_unused(directory: &Path) -> Result<bool, Refused> {
     if !is_unused(&mut stopped::open_store(directory)?).map_err(Refused::new)? {
         return Ok(false);

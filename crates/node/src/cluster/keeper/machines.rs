@@ -121,7 +121,8 @@ impl Keeper {
         } else {
             self.is_blank(group) && self.check_machine_name(group).is_ok()
         };
-        if is_due && !group.shared.is_dropped() {
+        // A cluster that may yet lose its backup location must stay unused, so that it can be discarded.
+        if is_due && !group.shared.is_dropped() && self.check_claimed().is_ok() {
             self.describe(id, description.to_vec(), u32::MAX).await?;
         }
         Ok(())

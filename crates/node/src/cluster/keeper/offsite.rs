@@ -60,11 +60,16 @@ fn is_used(state: &State) -> bool {
     !state.origins.is_empty() || !state.descriptions.is_empty() || state.grants.are_in_use()
 }
 
-/// Returns whether a store has at most a registry, which no client has used. May block.
+/// Returns whether a store has at most a registry, which no client has used, and groups that have
+/// never formed, such as those of a program's machines. May block.
 pub(crate) fn is_unused(store: &mut DiskStore) -> io::Result<bool> {
-    let groups = store.groups().map_err(io::Error::other)?;
-    Ok(groups.iter().all(|group| *group == registry::id())
-        && !is_used(&registry::stored_registry(store)?))
+    for group in store.groups().map_err(io::Error::other)? {
+        let stored = mosaik_groups::stored(store, group).map_err(io::Error::other)?;
+        if group != registry::id() && stored.status.lineage.is_some() {
+            return Ok(false);
+        }
+    }
+    Ok(!is_used(&registry::stored_registry(store)?))
 }
 
 impl Membership {
