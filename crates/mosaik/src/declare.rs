@@ -153,7 +153,8 @@ macro_rules! topic {
     ($($input:tt)*) => { $crate::__topic_impl! { $crate; $($input)* } };
 }
 
-/// Declares a [machine](crate::machines): a type with the functions `member`, `client` and `outputs`.
+/// Declares a [machine](crate::machines): a type with the functions `member`, `client` and `outputs`,
+/// which implements [`Declaration`](crate::machines::Declaration).
 ///
 /// ```
 /// # #[derive(Default, serde::Serialize, serde::Deserialize)]
@@ -189,6 +190,16 @@ macro_rules! machine {
         $(#[$attribute])*
         #[derive(Clone, Copy, Debug)]
         $visibility struct $name;
+
+        impl $crate::machines::Declaration<$machine> for $name {
+            fn name() -> ::std::string::String {
+                <::core::primitive::str as ::std::borrow::ToOwned>::to_owned(&$id)
+            }
+
+            fn config() -> $crate::machines::Config {
+                $name::config()
+            }
+        }
 
         #[allow(dead_code)]
         impl $name {

@@ -84,7 +84,8 @@ impl Config {
         self
     }
 
-    pub(super) fn shards(&self) -> Result<u32, Error> {
+    #[doc(hidden)]
+    pub fn shards(&self) -> Result<u32, Error> {
         match self.shards.unwrap_or(1) {
             count @ 1..=MAX_SHARDS => Ok(count),
             count => Err(Error::Invalid(format!(

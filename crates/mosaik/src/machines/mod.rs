@@ -47,6 +47,7 @@
 
 mod client;
 mod config;
+mod declaration;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing;
 mod member;
@@ -58,6 +59,7 @@ pub use mosaik_machines::simulation;
 pub use {
     client::{Client, ClientOf, Execute, Outputs},
     config::Config,
+    declaration::Declaration,
     member::Member,
     mosaik_machines::{
         Context, Error, InvalidPosition, MAX_OUTPUT_BYTES, Machine, OutputTooLarge, Position,
