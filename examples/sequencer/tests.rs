@@ -1,7 +1,10 @@
 //! Runs the chain and its upgrade under faults, in virtual time.
 
 use {
-    super::{Chain, Command, Transfer, seal},
+    super::{
+        chain::{Chain, Command, Transfer},
+        seal,
+    },
     mosaik::machines::simulation::{Failure, Random, Simulation},
 };
 

@@ -2,7 +2,10 @@
 
 use {crate::cargo, serde_json::Value, std::path::Path};
 
-/// The names of the example programs, sorted.
+/// These are servers, which do not end by themselves. Their tests run them.
+const SERVERS: [&str; 2] = ["bank", "sequencer"];
+
+/// The names of the example programs that run without arguments, sorted.
 pub(crate) fn list(root: &Path) -> Result<Vec<String>, String> {
     Ok(in_metadata(&cargo::metadata(root, "--no-deps")?))
 }
@@ -16,6 +19,7 @@ fn in_metadata(metadata: &Value) -> Vec<String> {
         .flat_map(|package| array(&package["targets"]))
         .filter(|target| text(&target["kind"][0]) == "bin")
         .map(|target| text(&target["name"]).to_owned())
+        .filter(|name| !SERVERS.contains(&name.as_str()))
         .collect();
     examples.sort();
     examples
@@ -43,7 +47,7 @@ mod tests {
             },
             {
                 "manifest_path": "/w/examples/Cargo.toml",
-                "targets": [target("bin", "b"), target("bin", "a"), target("test", "t")],
+                "targets": [target("bin", "b"), target("bin", "a"), target("bin", "bank"), target("test", "t")],
             },
         ]});
         assert_eq!(in_metadata(&metadata), ["a", "b"]);

@@ -63,7 +63,7 @@ enum Task {
         /// The release that `semver`, `mixed` or `sources` starts from
         commit: Option<String>,
     },
-    /// Build an OCI image of the tool
+    /// Build an OCI image of the tool, or of a program that is built with `mosaik_cli::Program`
     Container { tool: Option<String> },
     /// Build a confidential guest twice, and boot it
     Image {

@@ -55,12 +55,13 @@ edition = "2024"
 [workspace]
 [features]
 default = ["mosaik/default", "attested"]
-attested = ["mosaik/zones", "mosaik/tee-testing", "mosaik/simulation", "dep:mosaik-image"]
+attested = ["mosaik/zones", "mosaik/tee-testing", "mosaik/simulation", "dep:mosaik-cli", "dep:mosaik-image"]
 [[bin]]
 name = "fragments"
 required-features = ["attested"]
 [dependencies]
 futures = "0.3"
+mosaik-cli = { version = "*", default-features = false, optional = true }
 mosaik-image = { version = "*", optional = true }
 serde = { version = "1", features = ["derive"] }
 serde_json = "1"
@@ -84,9 +85,6 @@ pub(crate) fn check(root: &Path, is_full: bool) -> Result<(), String> {
     }
     let source = outside.join("src/bin");
     fs::create_dir_all(&source).map_err(|error| failed(&source, &error))?;
-    for package in TOOL {
-        unpack(root, &outside, package)?;
-    }
     let manifest = manifest(root, &outside)?;
     fs::copy(root.join("Cargo.lock"), outside.join("Cargo.lock"))
         .map_err(|error| error.to_string())?;
@@ -256,16 +254,15 @@ fn write(path: &Path, text: &str) -> Result<(), String> {
 fn manifest(root: &Path, outside: &Path) -> Result<String, String> {
     let mut manifest = MANIFEST.to_owned();
     let mut patches = "[patch.crates-io]\n".to_owned();
-    for package in library::packages().chain(PACKAGES) {
+    for package in library::packages().chain(PACKAGES).chain(TOOL) {
         let path = unpack(root, outside, package)?;
         let path = path.display();
         if package == "mosaik" {
             let line = format!("{package} = {{ path = \"{path}\", default-features = false }}\n");
             manifest.push_str(&line);
-        } else {
-            writeln!(patches, "{package} = {{ path = \"{path}\" }}")
-                .expect("writing to a String cannot fail");
         }
+        writeln!(patches, "{package} = {{ path = \"{path}\" }}")
+            .expect("writing to a String cannot fail");
     }
     // Cargo reuses the workspace's build of a dependency only if the profiles are equal.
     let workspace = files::read(&root.join("Cargo.toml"))?;

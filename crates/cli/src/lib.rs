@@ -1,10 +1,20 @@
-//! The command-line tool; see `mosaik --help`.
+//! The command-line tool `mosaik`, as a library for programs that have machines of their own.
 //!
-//! The tool uses only the library's public API, except that `mosaik group` and `mosaik map` use its
-//! control interface to reach running nodes and data directories. Results go to standard output,
-//! everything else to standard error.
+//! A [`Program`] has the tool's server, with its backups, health checks, metrics and HTTP API, and
+//! all its other commands. The clients of such a server need only the crate `mosaik`.
 //!
-//! This library exists so that the Python package can contain the tool. It has no stable API.
+//! | feature | adds | default |
+//! |---|---|---|
+//! | `tui` | `top`, and the full-screen view of `demo` | yes |
+//! | `relay` | `relay` | yes |
+//! | `attest` | `attest` and `zone` | no |
+
+// The tool uses only the library's public API, except that `mosaik group` and `mosaik map` use its
+// control interface to reach running nodes and data directories. Results go to standard output,
+// everything else to standard error.
+
+// The tables and the demo's statistics have parts that only the full-screen views use.
+#![cfg_attr(not(feature = "tui"), allow(dead_code, unused_imports))]
 
 mod admission;
 mod args;
@@ -17,42 +27,44 @@ mod files;
 mod health;
 mod inspection;
 mod io;
-#[cfg(all(test, feature = "attest", feature = "relay"))]
+#[cfg(all(test, feature = "attest", feature = "relay", feature = "tui"))]
 mod manual_tests;
 mod names;
 mod offsite;
 mod process;
+mod program;
 mod reach;
 mod secrets;
 mod session;
 mod terminal;
 
+pub use program::Program;
 #[doc(hidden)]
 pub use {admission::Rule, session::redirect_messages};
-use {
-    clap::{CommandFactory, FromArgMatches},
-    commands::Cli,
-    failure::Failure,
-    std::ffi::OsString,
-};
+use {clap::FromArgMatches, commands::Cli, failure::Failure, std::ffi::OsString};
 
-/// Runs the tool, and returns its exit code. The first argument is the program's name.
+/// Runs the tool for the Python package, and returns its exit code. The first argument is the
+/// program's name.
 #[doc(hidden)]
 pub fn main(arguments: Vec<OsString>) -> u8 {
-    #[cfg(target_os = "linux")]
-    if std::process::id() == 1 {
-        return process::init::run(|| run(arguments))
-            .unwrap_or_else(|error| Failure::from(error).report());
-    }
-    run(arguments)
+    start(Program::new(), arguments)
 }
 
-fn run(mut arguments: Vec<OsString>) -> u8 {
+fn start(program: Program, arguments: Vec<OsString>) -> u8 {
+    #[cfg(target_os = "linux")]
+    if std::process::id() == 1 {
+        return process::init::run(|| run(program, arguments))
+            .unwrap_or_else(|error| Failure::from(error).report());
+    }
+    run(program, arguments)
+}
+
+fn run(program: Program, mut arguments: Vec<OsString>) -> u8 {
     commands::lock::keep_break_as_name(&mut arguments);
-    let matches = Cli::command().try_get_matches_from(arguments);
+    let matches = Cli::definition().try_get_matches_from(arguments);
     let matches = matches.unwrap_or_else(|error| secrets::hide_in_usage(error).exit());
     let cli = Cli::from_arg_matches(&matches);
-    let cli = cli.unwrap_or_else(|error| error.format(&mut Cli::command()).exit());
+    let cli = cli.unwrap_or_else(|error| error.format(&mut Cli::definition()).exit());
     session::remember_command(&matches);
     environment::choose(&matches);
     if cli.command.may_run_unattended() {
@@ -73,10 +85,11 @@ fn run(mut arguments: Vec<OsString>) -> u8 {
     };
     let outcome = runtime.block_on(async {
         session::watch_signals(|| {
+            #[cfg(feature = "tui")]
             terminal::restore();
             process::job::kill_all();
         });
-        commands::run(cli.command).await
+        commands::run(cli.command, program).await
     });
     // Do not wait for threads that are blocked on standard input: they cannot be interrupted.
     runtime.shutdown_background();

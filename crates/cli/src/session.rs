@@ -8,7 +8,7 @@ use {
         failure::Failure,
         files,
         io::stderr::Stderr,
-        names, reach,
+        names, program, reach,
     },
     clap::ArgMatches,
     core::{
@@ -59,7 +59,7 @@ const SIGNAL_DEBOUNCE: Duration = Duration::from_secs(1);
 pub(crate) fn remember_command(matches: &ArgMatches) {
     let path = core::iter::successors(matches.subcommand(), |(_, inner)| inner.subcommand());
     let words: Vec<&str> = path.map(|(word, _)| word).collect();
-    COMMAND.get_or_init(|| format!("mosaik {}", words.join(" ")));
+    COMMAND.get_or_init(|| format!("{} {}", program::name::get(), words.join(" ")));
 }
 
 /// Starts logging to standard error. Logs are suppressed if the command `draws` a full-screen view
@@ -110,7 +110,7 @@ pub(crate) fn complain(text: fmt::Arguments<'_>) {
         return report(text);
     }
     // `Stderr` returns no errors.
-    let _ = Stderr.write_all(format!("mosaik: {text}\n").as_bytes());
+    let _ = Stderr.write_all(format!("{}: {text}\n", program::name::get()).as_bytes());
 }
 
 /// Passes all messages to `report` instead of printing them.

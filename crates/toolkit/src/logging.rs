@@ -26,7 +26,8 @@ pub fn start<W: Write + 'static>(default: &str, stderr: fn() -> W) {
     let not_muted = dynamic_filter_fn(|event, _| {
         *event.level() != LevelFilter::WARN || LOGS_WARNINGS.load(Ordering::Relaxed)
     });
-    tracing_subscriber::fmt()
+    // This fails if the program has set a subscriber of its own, which then gets the logs.
+    let _ = tracing_subscriber::fmt()
         .with_env_filter(EnvFilter::builder().parse_lossy(filter))
         .log_internal_errors(false)
         .with_writer(stderr)
@@ -34,7 +35,7 @@ pub fn start<W: Write + 'static>(default: &str, stderr: fn() -> W) {
         .finish()
         .with(not_from_closing)
         .with(not_muted)
-        .init();
+        .try_init();
 }
 
 /// Stops logging warnings. Errors are still logged.

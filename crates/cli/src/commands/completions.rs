@@ -1,8 +1,8 @@
 //! `mosaik completions`: generates shell completion scripts.
 
 use {
-    crate::{commands::Cli, failure::Failure},
-    clap::{Args, CommandFactory},
+    crate::{commands::Cli, failure::Failure, program::name},
+    clap::Args,
     std::io::{self, Write},
 };
 
@@ -20,6 +20,6 @@ pub(crate) struct CompletionsArgs {
 /// Writes the completion script to standard output.
 pub(crate) fn run(args: &CompletionsArgs) -> Result<(), Failure> {
     let mut script = Vec::new();
-    clap_complete::generate(args.shell, &mut Cli::command(), "mosaik", &mut script);
+    clap_complete::generate(args.shell, &mut Cli::definition(), name::get(), &mut script);
     Ok(io::stdout().write_all(&script)?)
 }

@@ -13,7 +13,7 @@ use {
         session::{interrupted, say},
         terminal::{self, text},
     },
-    ratatui::text::Line,
+    ratatui_core::text::Line,
     std::io::{self, IsTerminal, Write},
 };
 

@@ -32,6 +32,7 @@ pub(crate) mod serve;
 pub(crate) mod server;
 pub(crate) mod subscribe;
 pub(crate) mod ticket;
+#[cfg(feature = "tui")]
 pub(crate) mod top;
 pub(crate) mod topic;
 mod work;
@@ -39,8 +40,8 @@ mod work;
 pub(crate) mod zone;
 
 use {
-    crate::{demo, failure::Failure},
-    clap::{Parser, Subcommand},
+    crate::{Program, demo, failure::Failure, program::name},
+    clap::{CommandFactory, Parser, Subcommand},
 };
 
 /// Processes that form a distributed system from a network name alone.
@@ -52,6 +53,13 @@ pub(crate) struct Cli {
     /// Write only errors to standard error.
     #[arg(short, long, global = true)]
     pub(crate) quiet: bool,
+}
+
+impl Cli {
+    /// Returns the commands and options, with the program's name in their help.
+    pub(crate) fn definition() -> clap::Command {
+        name::in_help(Self::command())
+    }
 }
 
 const EXIT_CODES: &str = "\
@@ -79,6 +87,7 @@ pub(crate) enum Command {
     #[command(after_help = inspect::HELP)]
     Inspect(inspect::InspectArgs),
     /// Watch running nodes in the terminal.
+    #[cfg(feature = "tui")]
     #[command(after_help = top::HELP)]
     Top(top::TopArgs),
     /// Watch running nodes in a browser, until interrupted.
@@ -126,7 +135,7 @@ pub(crate) enum Command {
     /// Execute commands and queries on a program's machine, and activate its versions.
     #[command(subcommand, after_help = machine::HELP)]
     Machine(machine::MachineCommand),
-    /// Keep every collection, lock and topic that clients open, until interrupted.
+    /// Keep every collection, lock and topic that clients open, and this program's machines, until interrupted.
     #[command(after_help = server::HELP)]
     Server(server::ServerArgs),
     /// Serve maps, topics, queues, locks, functions and machines over HTTP, until interrupted.
@@ -195,6 +204,8 @@ impl Command {
         match self {
             #[cfg(feature = "relay")]
             Self::Relay(_) => true,
+            #[cfg(feature = "tui")]
+            Self::Top(_) => true,
             Self::Beacon(_)
             | Self::Dashboard(_)
             | Self::Demo(_)
@@ -208,24 +219,29 @@ impl Command {
             | Self::Serve(_)
             | Self::Server(_)
             | Self::Sub(_)
-            | Self::Topic(_)
-            | Self::Top(_) => true,
+            | Self::Topic(_) => true,
             _ => false,
         }
     }
 
     /// Returns whether the command shows a full-screen view.
     pub(crate) fn draws(&self) -> bool {
-        matches!(self, Self::Top(_)) || matches!(self, Self::Demo(args) if args.draws())
+        match self {
+            #[cfg(feature = "tui")]
+            Self::Top(_) => true,
+            Self::Demo(args) => args.draws(),
+            _ => false,
+        }
     }
 }
 
-pub(crate) async fn run(command: Command) -> Result<(), Failure> {
+pub(crate) async fn run(command: Command, program: Program) -> Result<(), Failure> {
     match command {
         Command::Demo(args) => Box::pin(demo::run(args)).await,
         Command::Pub(args) => Box::pin(publish::run(args)).await,
         Command::Sub(args) => Box::pin(subscribe::run(args)).await,
         Command::Inspect(args) => Box::pin(inspect::run(args)).await,
+        #[cfg(feature = "tui")]
         Command::Top(args) => Box::pin(top::run(args)).await,
         Command::Dashboard(args) => Box::pin(dashboard::run(args)).await,
         Command::Key(command) => key::run(&command),
@@ -243,7 +259,7 @@ pub(crate) async fn run(command: Command) -> Result<(), Failure> {
         Command::Queue(command) => Box::pin(queue::run(command)).await,
         Command::Topic(command) => Box::pin(topic::run(command)).await,
         Command::Machine(command) => Box::pin(machine::run(command)).await,
-        Command::Server(args) => Box::pin(server::run(args)).await,
+        Command::Server(args) => Box::pin(server::run(args, &program)).await,
         Command::Gateway(args) => Box::pin(gateway::run(args)).await,
         Command::Keeper(args) => Box::pin(keeper::run(args)).await,
         Command::Cluster(command) => Box::pin(cluster::run(command)).await,

@@ -1,4 +1,4 @@
-//! `mosaik server`: keeps the collections of stateless programs.
+//! `mosaik server`: keeps the collections of stateless programs, and runs a [`Program`]'s own code.
 
 use {
     super::{
@@ -6,12 +6,14 @@ use {
         topic::parse::size,
     },
     crate::{
+        Program,
         admission::{RoleArgs, Rule},
         args::{ListenArgs, NetworkArgs, parse_time},
         environment,
         failure::Failure,
         health::{self, Health},
         offsite::{Backups, OffsiteArgs},
+        program::{Configured, Skip, Tasks},
         session::{self, say},
     },
     clap::{Args, ValueHint},
@@ -25,6 +27,7 @@ use {
         collections::BTreeSet,
         net::SocketAddr,
         path::{Path, PathBuf},
+        sync::Arc,
     },
     tokio::{net::TcpListener, sync::watch, time::sleep},
 };
@@ -83,6 +86,10 @@ pub(crate) struct ServerArgs {
     /// Refuse writes that add data while all keys, values and topics' state exceed this size, such as 500MB [default: 4GiB]
     #[arg(long, value_name = "SIZE", value_parser = positive_size)]
     max_bytes: Option<u64>,
+    /// Skip the command at this position of a machine's log, which has paused the machine or does not return. Its effect is
+    /// lost. `inspect` shows the position. Repeatable.
+    #[arg(long = "skip", value_name = "NAME[/SHARD]:POSITION")]
+    skips: Vec<Skip>,
     #[command(flatten)]
     offsite: OffsiteArgs,
     #[command(flatten)]
@@ -103,7 +110,7 @@ fn health_of(network: &Network) -> Health {
     }
 }
 
-pub(crate) async fn run(mut args: ServerArgs) -> Result<(), Failure> {
+pub(crate) async fn run(mut args: ServerArgs, program: &Program) -> Result<(), Failure> {
     let role = args.role.role()?.unwrap_or(Role::Keeper { of: 1 });
     if role == Role::Client {
         return Err(Failure::usage(
@@ -115,11 +122,20 @@ pub(crate) async fn run(mut args: ServerArgs) -> Result<(), Failure> {
         .clone()
         .or_else(environment::data_dir)
         .ok_or_else(|| Failure::usage("a server needs --data-dir DIR or MOSAIK_DATA_DIR"))?;
+    let machines = program.machines.configure(&args.skips)?;
     let backups = args.offsite.open(&directory)?;
     let listener = health::bind(args.health).await?;
-    while serve(&args, role, &directory, backups.as_ref(), listener.as_ref())
-        .await?
-        .is_continue()
+    while serve(
+        &args,
+        &machines,
+        &program.tasks,
+        role,
+        &directory,
+        backups.as_ref(),
+        listener.as_ref(),
+    )
+    .await?
+    .is_continue()
     {
         args.new_cluster = false;
     }
@@ -129,6 +145,8 @@ pub(crate) async fn run(mut args: ServerArgs) -> Result<(), Failure> {
 /// Runs one node. The server continues with another if its backup location has given it other data.
 async fn serve(
     args: &ServerArgs,
+    machines: &Configured<'_>,
+    tasks: &Tasks,
     role: Role,
     directory: &Path,
     backups: Option<&Backups>,
@@ -158,17 +176,22 @@ async fn serve(
             .with_prometheus_addr(args.metrics)
     });
     let network = session::start(node.with_data_dir(directory)).await?;
-    let gateway = match args
-        .http
-        .clone()
-        .bind(&network, &args.validator, FINISH_TIMEOUT)
-    {
-        Ok(gateway) => gateway,
+    // The members come first, because a server without them reports that their machines are not kept.
+    let opened = machines.open(&network).and_then(|members| {
+        let http = args.http.clone();
+        Ok((
+            members,
+            http.bind(&network, &args.validator, FINISH_TIMEOUT)?,
+        ))
+    });
+    let (mut members, gateway) = match opened {
+        Ok(opened) => opened,
         Err(failure) => {
             network.close().await;
             return Err(failure);
         }
     };
+    let network = Arc::new(network);
     for address in network.local().addr().ip_addrs() {
         say!("join with --peer {}@{address}", network.local().id());
     }
@@ -195,14 +218,19 @@ async fn serve(
             None => pending().await,
         }
     };
-    let outcome = tokio::select! {
-        biased;
-        Err(error) = server.run(&network) => Err(Failure::new(error)),
-        ((), ()) = stop => Ok(ControlFlow::Break(())),
-        restart = back_up => restart.map(ControlFlow::Continue),
-        never = watch_health(&network, &health) => match never {},
-        never = health::serve(listener, health.subscribe()) => match never {},
+    let serving = async {
+        tokio::select! {
+            biased;
+            Err(error) = server.run(&network) => Err(Failure::new(error)),
+            ((), ()) = stop => Ok(ControlFlow::Break(())),
+            restart = back_up => restart.map(ControlFlow::Continue),
+            never = &mut members => match never {},
+            never = watch_health(&network, &health) => match never {},
+            never = health::serve(listener, health.subscribe()) => match never {},
+        }
     };
+    let outcome = tasks.run_during(&network, Box::pin(serving)).await;
+    let network = Arc::into_inner(network).expect("the tasks have ended");
     network.close().await;
     outcome
 }

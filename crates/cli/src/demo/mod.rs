@@ -4,8 +4,8 @@
 //! Meanwhile, three servers lose one of their number for good, and a blank one replaces it.
 //!
 //! `nodes`, `group`, `map` and `repair` run the workload, `runtime` makes nodes killable, and `reading`
-//! verifies delivery. `board` holds the statistics, and `view` draws them in
-//! the terminal. With `--dashboard`, the nodes are inspected like those of any program.
+//! verifies delivery. `board` holds the statistics, and `view` draws them on
+//! the `screen`. With `--dashboard`, the nodes are inspected like those of any program.
 
 mod board;
 mod group;
@@ -14,6 +14,8 @@ mod nodes;
 mod reading;
 mod repair;
 mod runtime;
+mod screen;
+#[cfg(feature = "tui")]
 mod view;
 
 use {
@@ -23,7 +25,6 @@ use {
         inspection::Watcher,
         io::{output, units},
         session::{interrupted, say},
-        terminal::{Screen, is_quit_key},
     },
     board::Board,
     clap::Args,
@@ -31,6 +32,7 @@ use {
     group::GroupReport,
     mosaik_toolkit::logging::mute_warnings,
     nodes::{Nodes, Report},
+    screen::Screen,
     std::io::{self, IsTerminal, Write},
     tokio::{
         sync::watch,
@@ -69,7 +71,7 @@ impl DemoArgs {
     pub(crate) fn draws(&self) -> bool {
         let is_dumb = std::env::var_os("TERM").is_none_or(|term| term == "dumb");
         let is_plain = self.plain || self.dashboard;
-        cfg!(unix) && !is_plain && !is_dumb && std::io::stdout().is_terminal()
+        cfg!(all(unix, feature = "tui")) && !is_plain && !is_dumb && std::io::stdout().is_terminal()
     }
 
     /// Returns how long to stream, or `None` to stream until interrupted.
@@ -160,7 +162,7 @@ async fn show(nodes: &Nodes, board: &mut Board, args: &DemoArgs) -> Result<Resul
                 }
                 if let Some(screen) = &mut screen {
                     board.repair.extend(news.take());
-                    screen.draw(|buffer| view::draw(board, buffer))?;
+                    screen.draw(board)?;
                 } else {
                     if report.is_none() {
                         writeln!(io::stdout(), "{}", board.line())?;
@@ -183,7 +185,7 @@ async fn show(nodes: &Nodes, board: &mut Board, args: &DemoArgs) -> Result<Resul
 /// Resolves when the user presses a quit key. Never resolves if `screen` is `None`.
 async fn quit(screen: Option<&mut Screen>) {
     match screen {
-        Some(screen) => while !screen.key().await.is_some_and(is_quit_key) {},
+        Some(screen) => screen.quit().await,
         None => std::future::pending().await,
     }
 }

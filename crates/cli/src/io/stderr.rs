@@ -4,6 +4,7 @@
 //! a lease in time, cannot afford that, and calls [`never_block`].
 
 use {
+    crate::program::name,
     core::time::Duration,
     std::{
         io::{self, Write},
@@ -35,13 +36,17 @@ pub(crate) struct Stderr;
 impl Write for Stderr {
     /// Writes all of `bytes` at once, so that other threads' messages do not interleave.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let message = name::in_message(bytes);
         match QUEUE.get() {
             Some(queue) => {
-                if queue.try_send(Queued::Message(bytes.to_vec())).is_err() {
+                if queue
+                    .try_send(Queued::Message(message.into_owned()))
+                    .is_err()
+                {
                     DROPPED.fetch_add(1, Ordering::Relaxed);
                 }
             }
-            None => drop(io::stderr().write_all(bytes)),
+            None => drop(io::stderr().write_all(&message)),
         }
         Ok(bytes.len())
     }
@@ -58,8 +63,10 @@ pub(crate) fn never_block() {
         std::thread::spawn(move || {
             for next in queued {
                 if let count @ 1.. = DROPPED.swap(0, Ordering::Relaxed) {
-                    let text =
-                        format!("mosaik: standard error was full; messages dropped: {count}\n");
+                    let text = format!(
+                        "{}: standard error was full; messages dropped: {count}\n",
+                        name::get()
+                    );
                     drop(io::stderr().write_all(text.as_bytes()));
                 }
                 match next {

@@ -1,13 +1,15 @@
 //! Output for people at a terminal: the full screen of `mosaik top` and `mosaik demo`, and styled
 //! text that fits a width.
 
+#[cfg(feature = "tui")]
 mod screen;
 pub(crate) mod text;
 
+#[cfg(feature = "tui")]
 pub(crate) use screen::{Screen, is_quit_key, restore};
 
 use {
-    ratatui::crossterm,
+    ratatui_crossterm::crossterm,
     std::{env, io::IsTerminal},
 };
 

@@ -3,12 +3,11 @@
 
 use {
     mosaik_toolkit::text::{escape, is_unsafe},
-    ratatui::{
-        backend::IntoCrossterm,
-        crossterm::style::ContentStyle,
+    ratatui_core::{
         style::Style,
         text::{Line, Span},
     },
+    ratatui_crossterm::{IntoCrossterm, crossterm::style::ContentStyle},
     std::borrow::Cow,
 };
 
@@ -123,7 +122,7 @@ fn append(line: &mut Line<'static>, text: &str, style: Style) {
 }
 
 /// Returns the text that `render` draws on a screen of the given size.
-#[cfg(test)]
+#[cfg(all(test, feature = "tui"))]
 pub(crate) fn rendered(
     columns: u16,
     rows: u16,
@@ -138,7 +137,7 @@ pub(crate) fn rendered(
 
 #[cfg(test)]
 mod tests {
-    use {super::*, ratatui::style::Stylize};
+    use {super::*, ratatui_core::style::Stylize};
 
     #[test]
     fn clipping_counts_cells() {

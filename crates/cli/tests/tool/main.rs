@@ -47,6 +47,7 @@ mod signals;
 mod suspended;
 mod tickets;
 mod tool;
+#[cfg(feature = "tui")]
 mod top;
 mod topics;
 mod typed;

@@ -11,7 +11,7 @@ use {
         terminal::text::{safe, wrap},
     },
     core::time::Duration,
-    ratatui::{
+    ratatui_core::{
         style::Stylize,
         text::{Line, Span},
     },

@@ -5,7 +5,7 @@ use {
         inspection::overview::{Overview, Problem, Severity},
         terminal::text::{labelled, safe},
     },
-    ratatui::{
+    ratatui_core::{
         style::{Style, Stylize},
         text::{Line, Span},
     },

@@ -14,7 +14,7 @@ use {
         inspect::{ConsumerGroupReport, QueueReport, TopicReport},
         topics::{JobState, Progress},
     },
-    ratatui::{
+    ratatui_core::{
         style::{Style, Stylize},
         text::Span,
     },

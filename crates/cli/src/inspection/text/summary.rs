@@ -7,7 +7,7 @@ use {
         io::units,
         terminal::text::safe,
     },
-    ratatui::{
+    ratatui_core::{
         style::Stylize,
         text::{Line, Span},
     },

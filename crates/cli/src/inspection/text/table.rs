@@ -2,7 +2,7 @@
 
 use {
     crate::terminal::text::{clip, labelled, safe, trim_end, width},
-    ratatui::{
+    ratatui_core::{
         style::Stylize,
         text::{Line, Span},
     },
