@@ -1,6 +1,6 @@
 //! A typed Rust node for the tests in `python/tests`. Its argument is the network's name. With a machine's
 //! name after that, the node is only a member of that machine, with the settings of the `MOSAIK_*` variables.
-//! A further `diary` chooses the second machine.
+//! A further `diary` or `stations` chooses another machine.
 //!
 //! `python/tests/models.py` has the same types.
 
@@ -10,7 +10,7 @@ use {
         Bytes, Datum, Network,
         collections::{CollectionConfig, Lock, Locks, Map, PriorityQueue},
         keepers::Server,
-        machines::{Context, Machine, Member},
+        machines::{Config, Context, Machine, Member},
         network::NetworkBuilder,
         topics::Topic,
     },
@@ -122,9 +122,39 @@ impl Machine for Diary {
     }
 }
 
-async fn host<M: Machine>(network: &str, machine: &str) -> Outcome {
+/// Like [`Weather`], with shards that own the sites. It panics at a site without a name.
+#[derive(Default, Serialize, Deserialize)]
+struct Stations(Weather);
+
+impl Machine for Stations {
+    type Answer = Option<Reading>;
+    type Command = Reading;
+    type Outcome = ();
+    type Output = ();
+    type Query = String;
+
+    fn key(reading: &Reading) -> Option<&str> {
+        Some(&reading.site)
+    }
+
+    fn query_key(site: &String) -> Option<&str> {
+        Some(site)
+    }
+
+    fn apply(&mut self, reading: Reading, _: &mut Context<'_, Self>) {
+        self.0.0.insert(reading.site.clone(), reading.celsius);
+        assert!(!reading.site.is_empty(), "a secret");
+    }
+
+    fn query(&self, site: String) -> Option<Reading> {
+        self.0.query(site)
+    }
+}
+
+async fn host<M: Machine>(network: &str, machine: &str, shards: u32) -> Outcome {
     let network = NetworkBuilder::from_env(network)?.build().await?;
-    let member = Member::<M>::new(&network, machine)?;
+    let member =
+        Member::<M>::with_config(&network, machine, &Config::default().with_shards(shards))?;
     if network.data_dir().is_some() {
         let Err(error) = Server::new().run(&network).await;
         return Err(error.into());
@@ -179,8 +209,9 @@ async fn main() -> Outcome {
     let name = std::env::args().nth(1).ok_or("no network")?;
     if let Some(machine) = std::env::args().nth(2) {
         return match std::env::args().nth(3).as_deref() {
-            Some("diary") => Box::pin(host::<Diary>(&name, &machine)).await,
-            _ => Box::pin(host::<Weather>(&name, &machine)).await,
+            Some("diary") => Box::pin(host::<Diary>(&name, &machine, 1)).await,
+            Some("stations") => Box::pin(host::<Stations>(&name, &machine, 16)).await,
+            _ => Box::pin(host::<Weather>(&name, &machine, 1)).await,
         };
     }
     let network = Network::new(&*name).await?;

@@ -56,6 +56,10 @@ class DisplacedError(Error):
     """A merge has discarded acknowledged writes. This call has not run, and can be repeated."""
 
 
+class SkippedError(Error):
+    """A machine has panicked at a command, so all its members have skipped the command."""
+
+
 class UnreadableError(Error):
     """One received value cannot be converted to this program's type."""
 
@@ -83,7 +87,7 @@ class UnavailableError(Error):
 
 
 class UnknownOutcomeError(Error):
-    """Contact was lost after the request had been sent."""
+    """Contact was lost after the request had been sent, or only some shards were activated."""
 
 
 class NotAllowedError(Error):

@@ -119,6 +119,7 @@ def test_every_operation_of_a_machine_takes_its_right(world: World) -> None:
         "query": (READ, lambda it: it.query("oslo")),
         "execute": (WRITE, lambda it: it.execute({"site": "oslo", "celsius": 3})),
         "activate": ("manage", lambda it: it.activate(1)),
+        "resume": ("manage", lambda machine: machine.resume()),
     }
     assert {it for it in vars(mosaik.Machine) if not it.startswith("_")} == {*rows}
     server = f"MOSAIK_CREDENTIALS_FILE={issue(world, 'server')}"

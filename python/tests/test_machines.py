@@ -53,6 +53,24 @@ async def test_a_machine_takes_hinted_and_plain_values(world: World) -> None:
     assert absent.value.has_run is False
 
 
+async def test_a_machine_routes_requests_and_skips_a_command_that_panics(world: World) -> None:
+    world.start("python-peer", world.name, "weather", "stations")
+    stations = world.node().machine("weather", timeout=TIMEOUT)
+    reading = {"site": "Zürich", "celsius": 3}
+    await stations.execute(reading)
+    assert await stations.query("Zürich") == reading
+    assert await stations.query("Zürich", key="Zürich") == reading
+    with pytest.raises(mosaik.InvalidValueError, match="Zürich"):
+        await stations.execute(reading, key="Bern")
+
+    with pytest.raises(mosaik.SkippedError, match=r"peer\.rs") as skipped:
+        await stations.execute({"site": "", "celsius": 1})
+    assert skipped.value.has_run is False
+    assert "a secret" not in str(skipped.value)
+    assert await stations.query("") is None
+    assert await stations.resume() == 0
+
+
 async def test_a_new_field_may_be_sent_only_with_an_empty_default(world: World) -> None:
     world.start("python-peer", world.name, "weather")
     net = world.node()

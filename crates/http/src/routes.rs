@@ -107,7 +107,7 @@ pub(crate) const LOCK_KEY: Param =
 pub(crate) const SHARD_KEY: Param = query(
     "key",
     Form::Text,
-    "Chooses the shard that owns this key. Commands and queries need one if the machine has shards.",
+    "Chooses the shard that owns this key. Needed only if the machine has shards, and gives the command or query no key itself.",
 );
 pub(crate) const DELAY: Param = query(
     "delay_ms",

@@ -25,6 +25,7 @@ pub(crate) enum Kind {
     NotAllowed,
     NotFound,
     Other,
+    Skipped,
     Timeout,
     Unavailable,
     Undelivered,
@@ -226,10 +227,13 @@ impl From<machines::Error> for Failure {
         use machines::Error as E;
         let kind = match &error {
             E::Unavailable(_) | E::VotersLackVersion { .. } => Kind::Unavailable,
-            E::Unknown(_) => Kind::UnknownOutcome,
+            E::Unknown(_) | E::PartlyActivated { .. } => Kind::UnknownOutcome,
+            E::Skipped { .. } => Kind::Skipped,
             E::Closed => Kind::Closed,
             E::NotAllowed(_) => Kind::NotAllowed,
-            E::Invalid(_) | E::TooLarge { .. } | E::IdInUse => Kind::InvalidValue,
+            E::Invalid(_) | E::TooLarge { .. } | E::IdInUse | E::WrongShard { .. } => {
+                Kind::InvalidValue
+            }
             E::WrongType(_) | E::NotInVersion { .. } => Kind::WrongType,
             E::Overloaded | E::OutboxFull | E::TooManyIds => Kind::Full,
             E::Unreadable(_) => Kind::Unreadable,

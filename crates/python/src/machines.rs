@@ -173,7 +173,7 @@ struct Shared {
 }
 
 impl Shared {
-    /// Returns the client of the shard that owns `key`.
+    /// Returns the client of the shard that owns `key`. Without a key, the machine routes.
     async fn shard(&self, key: Option<String>) -> Result<Client> {
         let Some(key) = key else {
             return Ok(self.client.clone());
@@ -285,5 +285,11 @@ impl Machine {
         let shared = Arc::clone(&self.shared);
         self.node
             .write(async move { Ok(shared.client.activate(version).await?) })
+    }
+
+    fn resume(&self) -> Operation {
+        let shared = Arc::clone(&self.shared);
+        self.node
+            .write(async move { Ok(shared.client.resume().await?) })
     }
 }

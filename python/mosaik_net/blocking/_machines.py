@@ -69,7 +69,8 @@ class Machine(Generic[T, R, Q, A]):
         A repeat of an `id` within two minutes or the last 100,000 ids is not applied, and gets the
         first outcome. Another command with that id raises `InvalidValueError`.
 
-        A machine with shards needs a `key`, which chooses the shard.
+        `key` chooses the shard, unless the machine routes the command by a key of its own.
+        A command at which the machine panics raises `SkippedError`.
         """
         given = None if id is None else write_id(id)
         data = _send(
@@ -88,7 +89,7 @@ class Machine(Generic[T, R, Q, A]):
     def query(self, query: Q = _NOTHING, *, key: str | None = None) -> A:
         """Answers from a state that reflects every command that has returned before.
 
-        A machine with shards needs a `key`, which chooses the shard.
+        `key` chooses the shard, unless the machine routes the query by a key of its own.
         """
         data = _send(
             self._queries,
@@ -107,7 +108,15 @@ class Machine(Generic[T, R, Q, A]):
         """Makes `version` the active one, once every voter can run it. This cannot be undone.
 
         After the timeout, `UnavailableError` names the voters that lack the version.
+        If only some shards were activated, `UnknownOutcomeError` names them; repeat the call then.
         """
         if type(version) is not int or not 1 <= version <= _MAX_VERSION:
             raise InvalidValueError(f"a version is a whole number from 1, not {version!r}")
         run(self._handle.activate(version))
+
+    def resume(self) -> int:
+        """Lets timers and leaders' tasks run again after a restore.
+
+        They may repeat what they did after the backup. Returns the number of shards that waited.
+        """
+        return run(self._handle.resume())

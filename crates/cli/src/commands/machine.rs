@@ -48,7 +48,7 @@ pub(crate) enum MachineCommand {
         /// The command's id. A repeat within two minutes or the machine's last 100,000 ids is not applied, and prints the first outcome.
         #[arg(long, value_parser = names::parse_id)]
         id: Option<String>,
-        /// Choose the shard that owns this key. A machine with shards needs one.
+        /// Choose the shard that owns this key. Needed only if the machine has shards, and gives the request no key itself.
         #[arg(long, allow_hyphen_values = true)]
         key: Option<String>,
         /// Accept only JSON, and no string without its quotes.
@@ -63,7 +63,7 @@ pub(crate) enum MachineCommand {
         /// The query, or `-` for all of standard input [default: null]
         #[arg(allow_negative_numbers = true)]
         query: Option<String>,
-        /// Choose the shard that owns this key. A machine with shards needs one.
+        /// Choose the shard that owns this key. Needed only if the machine has shards, and gives the request no key itself.
         #[arg(long, allow_hyphen_values = true)]
         key: Option<String>,
         /// Accept only JSON, and no string without its quotes.
@@ -85,6 +85,15 @@ pub(crate) enum MachineCommand {
     /// Let shards apply each other's commands again, after one has gone back to an earlier state.
     #[command(mut_arg("timeout", |timeout| timeout.default_value("10s").help("How long to wait for each shard")))]
     AcceptLoss {
+        #[command(flatten)]
+        target: Target,
+        /// Do not ask for confirmation on a terminal.
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// Let timers and leaders' tasks run again after a restore. They may repeat what they did after the backup.
+    #[command(mut_arg("timeout", |timeout| timeout.default_value("10s").help("How long to wait for each shard")))]
+    Resume {
         #[command(flatten)]
         target: Target,
         /// Do not ask for confirmation on a terminal.
@@ -147,6 +156,7 @@ fn failure(error: &Error, remark: &str) -> Failure {
         Error::Invalid(_)
         | Error::WrongType(_)
         | Error::NotInVersion { .. }
+        | Error::WrongShard { .. }
         | Error::TooLarge { .. } => Failure::usage(message),
         Error::VotersLackVersion { .. } => Failure::unmet(message),
         _ => Failure::new(message),
@@ -202,6 +212,11 @@ pub(crate) async fn run(command: MachineCommand) -> Result<(), Failure> {
                 .run(async |machine| accept_loss(&machine, yes).await)
                 .await
         }
+        MachineCommand::Resume { target, yes } => {
+            target
+                .run(async |machine| resume(&machine, yes).await)
+                .await
+        }
         MachineCommand::Show { target, json } => {
             target
                 .run(async |machine| show(&types(&machine).await?, json))
@@ -254,7 +269,7 @@ async fn types(machine: &Machine) -> Result<Types, Error> {
     }
 }
 
-/// Returns the shard that owns `key`, with its active version.
+/// Returns the shard that owns `key`, with its active version. Without a key, the machine routes.
 async fn shard(machine: &Machine, key: Option<String>) -> Result<(Machine, Types), Error> {
     let active = types(machine).await?;
     let Some(key) = key else {
@@ -329,6 +344,22 @@ async fn accept_loss(machine: &Machine, is_confirmed: bool) -> Result<(), Failur
         0 => say!("no pair of shards has stopped"),
         1 => say!("1 pair of shards continues"),
         count => say!("{count} pairs of shards continue"),
+    }
+    Ok(())
+}
+
+async fn resume(machine: &Machine, is_confirmed: bool) -> Result<(), Failure> {
+    types(machine).await?;
+    if !is_confirmed && io::stdin().is_terminal() {
+        confirm(
+            "resume timers and leaders' tasks, which may repeat what they did after the backup",
+        )
+        .await?;
+    }
+    match meanwhile(machine.resume(), "waiting for the shards").await? {
+        0 => say!("nothing was waiting"),
+        1 => say!("1 shard has resumed"),
+        count => say!("{count} shards have resumed"),
     }
     Ok(())
 }

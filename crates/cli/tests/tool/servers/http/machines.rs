@@ -90,6 +90,36 @@ impl Machine for NewSum {
     }
 }
 
+/// Counts the commands of a shard, each of which is its own key. It panics at `boom`.
+#[derive(Default, Serialize, Deserialize)]
+struct Visits(u64);
+
+impl Machine for Visits {
+    type Answer = u64;
+    type Command = String;
+    type Outcome = u64;
+    type Output = ();
+    type Query = String;
+
+    fn key(city: &String) -> Option<&str> {
+        Some(city)
+    }
+
+    fn query_key(city: &String) -> Option<&str> {
+        Some(city)
+    }
+
+    fn apply(&mut self, city: String, _: &mut Context<'_, Self>) -> u64 {
+        self.0 += 1;
+        assert!(city != "boom", "a secret");
+        self.0
+    }
+
+    fn query(&self, _: String) -> u64 {
+        self.0
+    }
+}
+
 /// A secured server with a member of the machine `sum`, and a gateway that has every right.
 pub(super) struct Host {
     member: Option<Member<Sum>>,
@@ -255,6 +285,55 @@ fn a_key_chooses_the_same_shard_in_rust_the_tool_and_a_gateway() {
     host.output("machine activate % sums 1");
 }
 
+#[test]
+fn the_tool_and_a_gateway_follow_a_machines_keys_and_report_a_skipped_command() {
+    let host = Host::start();
+    let api = as_holder(&host.api, &host.shell, "admin");
+    let _entered = host.runtime.enter();
+    let config = Config::default().with_shards(16);
+    let member = Member::<Visits>::with_config(&host.network, "visits", &config).unwrap();
+    succeeds(&host.runtime, member.online());
+    until("the gateway knows the machine", || {
+        api.ask("GET /machines/visits").status == 200
+    });
+    let (execute, query) = (
+        "POST /machines/visits/commands",
+        "POST /machines/visits/queries",
+    );
+    assert_eq!(host.output("machine execute % visits Zürich"), "1");
+    assert_eq!(api.send(execute, json!("Zürich")).ok(), 2);
+    assert_eq!(host.output("machine query % visits Zürich"), "2");
+    assert_eq!(host.output("machine query % visits Bern"), "0");
+    assert_eq!(api.send(query, json!("Zürich")).ok(), 2);
+
+    host.fails(
+        "machine execute % visits --key Bern Zürich",
+        2,
+        "has not run",
+    );
+    let wrong = api.send(&format!("{execute}?key=Bern"), json!("Zürich"));
+    assert_eq!(
+        wrong.refused(409, "Zürich")["type"],
+        "urn:mosaik:wrong-shard"
+    );
+
+    // A caller whose command has panicked is throttled, so the tool acts for another one.
+    save(
+        &host.shell,
+        "guide",
+        "credentials issue root --service guide",
+    );
+    host.output("grant % guide --write visits");
+    let before = api.send(query, json!("boom")).ok();
+    let panics = host.line("guide", "machine execute % visits boom");
+    host.shell.fails(&panics, 1, "the command has not run");
+    assert_eq!(api.send(query, json!("boom")).ok(), before);
+    let skipped = api.send(execute, json!("boom")).refused(422, "machines.rs");
+    assert_eq!(skipped["type"], "urn:mosaik:skipped");
+    assert_eq!(skipped["has_run"], false);
+    assert!(!skipped.to_string().contains("a secret"), "{skipped}");
+}
+
 // Guarantees: R5, W2
 #[test]
 fn every_command_and_route_of_a_machine_takes_its_right() {
@@ -270,6 +349,7 @@ fn every_command_and_route_of_a_machine_takes_its_right() {
             ("machine execute % sum Clear", WRITE),
             ("machine activate % sum 1", "manage"),
             ("machine accept-loss % sum", "manage"),
+            ("machine resume % sum", "manage"),
         ] {
             let mut tool = host.shell.start(&host.line(service, line));
             let has_run = tool.wait(seconds(60)).success();
