@@ -14,7 +14,10 @@
 // everything else to standard error.
 
 // The tables and the demo's statistics have parts that only the full-screen views use.
-#![cfg_attr(not(feature = "tui"), allow(dead_code, unused_imports))]
+#![cfg_attr(
+    not(feature = "tui"),
+    allow(dead_code, unused_imports, clippy::drop_non_drop)
+)]
 
 mod admission;
 mod args;
