@@ -2,6 +2,8 @@
 //!
 //! The driver queues committed entries, outcomes and reads without waiting. The state
 //! machine runs only in this task, and a panic in it only halts this group on this node.
+//! For a machine's shard, the task has a thread of its own. The `watchdog` times the calls of
+//! programs' state machines.
 //!
 //! Each kind of work is bounded separately. The consensus core's flow control limits the
 //! entries, and proposals and reads are limited when they are submitted. The queue itself
@@ -10,7 +12,9 @@
 mod runner;
 #[cfg(test)]
 mod tests;
+mod watchdog;
 
+pub(super) use watchdog::{Calls, Watchdog};
 use {
     super::{
         carrier::Carrier,
@@ -35,6 +39,7 @@ use {
     runner::Runner,
     std::{
         collections::VecDeque,
+        io,
         sync::{
             Arc,
             atomic::{AtomicBool, Ordering},
@@ -110,6 +115,8 @@ pub(super) struct Applier<M: StateMachine> {
     is_cancelled: AtomicBool,
     tasks: Tasks,
     carrier: Option<Arc<dyn Carrier>>,
+    /// Set if the state machine is a program's own.
+    calls: Option<Arc<Calls>>,
 }
 
 impl<M: StateMachine> Applier<M> {
@@ -129,6 +136,7 @@ impl<M: StateMachine> Applier<M> {
             is_cancelled: AtomicBool::new(false),
             tasks,
             carrier: None,
+            calls: None,
         }
     }
 
@@ -136,6 +144,12 @@ impl<M: StateMachine> Applier<M> {
     /// merge.
     pub(super) fn with_carrier(mut self, carrier: Option<Arc<dyn Carrier>>) -> Self {
         self.carrier = carrier;
+        self
+    }
+
+    /// Has the watchdog time the state machine's calls.
+    pub(super) fn with_calls(mut self, calls: Option<Arc<Calls>>) -> Self {
+        self.calls = calls;
         self
     }
 
@@ -177,6 +191,30 @@ impl<M: StateMachine> Applier<M> {
     ) -> impl Future<Output = ()> + Send + 'static {
         let replica = replica.with_audit(self.carrier.clone());
         Runner::new(self, replica).run()
+    }
+
+    /// Spawns [`Self::run`] on a thread of its own, so that the state machine cannot block the
+    /// runtime.
+    pub(super) fn run_on_thread(self: Arc<Self>, replica: Replica<M>) -> io::Result<()> {
+        let (running, abandoned) = (Arc::clone(&self).run(replica), self.abandoned());
+        self.tasks
+            .spawn_on_thread("mosaik-machine", Box::pin(running), Box::pin(abandoned))
+    }
+
+    /// Resolves when a closing node should stop waiting for the state machine. That happens only
+    /// if the state machine has a thread of its own.
+    fn abandoned(self: &Arc<Self>) -> impl Future<Output = ()> + Send + use<M> {
+        let applier = Arc::clone(self);
+        async move {
+            applier.tasks.cancelled().await;
+            match applier.calls.as_ref().and_then(|calls| calls.patience()) {
+                Some(patience) => tokio::time::sleep(patience).await,
+                None => core::future::pending().await,
+            }
+            warn!("closing without waiting for a machine's call, which has not returned");
+            // Fail the waiting callers, and release the store.
+            Self::close(&applier);
+        }
     }
 
     fn close(&self) {

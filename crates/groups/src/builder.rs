@@ -14,6 +14,7 @@ use {
         registry::Groups,
         replica::MachineFactory,
         secrets::GroupSecret,
+        shard::MachineShard,
     },
     mosaik_peers::{tickets::TicketValidator, util::impl_debug},
     mosaik_primitives::shape::Shape,
@@ -54,6 +55,7 @@ struct Options {
     types: [String; 2],
     hosting_mode: HostingMode,
     naming: Naming,
+    shard: Option<MachineShard>,
 }
 
 impl_debug! { [S, M] GroupBuilder<'_, S, M> { key, consensus: .options.consensus, .. } }
@@ -214,6 +216,12 @@ impl<S, M> GroupBuilder<'_, S, M> {
         }
     }
 
+    /// Makes the group a machine's shard, whose state machine runs on a thread of its own.
+    pub fn with_machine_shard(mut self, shard: MachineShard) -> Self {
+        self.options.shard = Some(shard);
+        self
+    }
+
     /// See [`Naming::is_unlisted`].
     pub const fn unlisted(mut self, is_unlisted: bool) -> Self {
         self.options.naming.is_unlisted = is_unlisted;
@@ -276,6 +284,7 @@ where
         config.types = options.types;
         config.hosting_mode = options.hosting_mode;
         config.naming = options.naming;
+        config.shard = options.shard;
         config.refusal = options.refusal;
         config.commands = options.commands.unwrap_or(config.commands);
         self.groups

@@ -8,6 +8,7 @@ use {
         machine::StateMachine,
         naming::Naming,
         secrets::{self, GroupSecret},
+        shard::MachineShard,
         sync::StateSync,
     },
     core::time::Duration,
@@ -29,12 +30,15 @@ const PROGRAM_KIND: &str = "group";
 pub struct Config {
     /// The time that a peer has to complete a group's handshake. Default: 2 s.
     pub handshake_timeout: Duration,
+    /// How long one call of a program's state machine may run before it counts as stuck.
+    pub(crate) stuck_timeout: Duration,
 }
 
 impl Default for Config {
     fn default() -> Self {
         Self {
             handshake_timeout: Duration::from_secs(2),
+            stuck_timeout: Duration::from_secs(10),
         }
     }
 }
@@ -58,6 +62,13 @@ impl ConfigBuilder {
     /// Sets [`Config::handshake_timeout`].
     pub const fn with_handshake_timeout(mut self, value: Duration) -> Self {
         self.0.handshake_timeout = value;
+        self
+    }
+
+    /// Sets how long one call of a program's state machine may run. For tests.
+    #[doc(hidden)]
+    pub const fn with_stuck_timeout(mut self, value: Duration) -> Self {
+        self.0.stuck_timeout = value;
         self
     }
 
@@ -122,6 +133,8 @@ pub struct GroupConfig {
     pub hosting_mode: HostingMode,
     #[doc(hidden)]
     pub naming: Naming,
+    #[doc(hidden)]
+    pub shard: Option<MachineShard>,
     /// Why the group must not start.
     #[doc(hidden)]
     pub refusal: Option<&'static str>,
@@ -159,6 +172,7 @@ impl GroupConfig {
             may_go_quiet: true,
             hosting_mode: HostingMode::default(),
             naming: Naming::default(),
+            shard: None,
             refusal: None,
         };
         config.id = config.id_with(&config.consensus);

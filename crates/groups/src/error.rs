@@ -298,6 +298,30 @@ impl Halted {
         Self::Other(texts::until_restart(why).into())
     }
 
+    /// Returns the cause for clients and health checks. Leaves out the messages of panics and
+    /// decoding errors, which come from the program and may quote its data.
+    pub fn summary(&self) -> String {
+        match self {
+            Self::Panicked { index, .. } => {
+                format!("the state machine panicked at command {index}")
+            }
+            Self::Undecodable { index, .. } => format!("command {index} cannot be decoded"),
+            Self::Other(why) if let Some((what, _)) = texts::split_panic(why) => {
+                format!("the {what} panicked")
+            }
+            _ => self.to_string(),
+        }
+    }
+
+    /// Returns the message of the program's panic, if one is the cause.
+    pub fn panic_message(&self) -> Option<&str> {
+        match self {
+            Self::Panicked { message, .. } => Some(message),
+            Self::Other(why) => Some(texts::split_panic(why)?.1),
+            _ => None,
+        }
+    }
+
     /// Returns whether a restart is the remedy. After a panic of the state machine, it would only
     /// repeat the panic.
     pub fn needs_restart(&self) -> bool {
@@ -312,6 +336,25 @@ impl Halted {
 #[cfg(test)]
 mod tests {
     use {super::*, crate::NoOp};
+
+    #[test]
+    fn clients_learn_of_a_panic_without_its_message() {
+        let (index, message) = (Index::from(7u64), Arc::<str>::from("secret"));
+        let in_save = texts::panicked("state machine", &message);
+        for halted in [
+            Halted::Panicked { index, message },
+            Halted::Other(in_save.into()),
+        ] {
+            assert_eq!(halted.panic_message(), Some("secret"));
+            let status = crate::GroupStatus {
+                halted: Some(halted),
+                ..Default::default()
+            };
+            let told = status.obstacle().unwrap();
+            assert!(told.starts_with("the state machine panicked"), "{told}");
+            assert!(!told.contains("secret"), "{told}");
+        }
+    }
 
     #[test]
     fn error_messages_are_stable() {

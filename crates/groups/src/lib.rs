@@ -50,6 +50,7 @@ mod registry;
 mod replica;
 #[doc(hidden)]
 pub mod secrets;
+mod shard;
 mod stall;
 mod status;
 #[doc(hidden)]
@@ -69,6 +70,7 @@ pub use {
     },
     registry::Overview,
     replica::panic_text,
+    shard::MachineShard,
     status::is_forming,
     store::{
         NodeStore,

@@ -7,7 +7,7 @@ mod managed;
 use {
     super::{
         GroupKey,
-        applier::Applier,
+        applier::{Applier, Calls, Watchdog},
         builder::{GroupBuilder, View},
         config::{Config, Durability, GroupConfig},
         driver::{
@@ -26,6 +26,7 @@ use {
         metrics::Metrics,
         replica::{MachineFactory, Outlet, Replica},
         secrets,
+        shard::Logged,
         status::is_forming,
         store::{NodeStore, token_floor::TokenFloor},
         sweep::{Changes, Scope},
@@ -153,6 +154,8 @@ struct Inner {
     /// Weak, because handles may outlive the node, and must not keep its directory locked.
     disk: Weak<DiskStore>,
     notes: Weak<OwnNotes>,
+    watchdog: Arc<Watchdog>,
+    logged: Arc<Logged>,
 }
 
 /// A joined group, valid while handles to it exist.
@@ -302,6 +305,7 @@ impl Groups {
         let unopened = stored.map(|(directory, stored)| Arc::new(Unopened::new(directory, stored)));
         let inbox = Arc::<Inbox>::default();
         let slots = Arc::<AtomicU32>::default();
+        let watchdog = Watchdog::new(config.stuck_timeout);
         let mut io = Io::new(
             Arc::clone(&inbox),
             links.clone(),
@@ -333,6 +337,8 @@ impl Groups {
             joins: watch::Sender::new(false),
             disk: held.as_ref().map_or_default(Arc::downgrade),
             notes: notes.as_ref().map_or_default(Arc::downgrade),
+            watchdog,
+            logged: Arc::default(),
         }));
         secrets::start(groups.clone(), discovery.clone(), disk);
         links.tasks().spawn(async move {
@@ -541,13 +547,28 @@ impl Groups {
         Group(group)
     }
 
+    fn shared_for(&self, config: &GroupConfig) -> Shared {
+        let id = config.group_id();
+        let mut shared = Shared::new(Metrics::new(&[
+            label("network", self.0.links.network_id()),
+            label("group", id),
+        ]));
+        let role = self.0.role.get();
+        shared.kept = role.and_then(|role| RoleState::new(role, config));
+        shared.changes = Some(self.0.changes.of(*id));
+        shared.predecessors = Mutex::new(config.naming.predecessors.clone());
+        let shard = config.shard.clone();
+        shared.shard = shard.map(|shard| (shard, Arc::clone(&self.0.logged)));
+        shared
+    }
+
     fn start_group<M: StateMachine>(
         &self,
         config: GroupConfig,
         machine: M,
         factory: Option<MachineFactory<M>>,
         storage: impl Storage<M::Command>,
-        (view, refusal): (Option<View>, Option<Halted>),
+        (view, mut refusal): (Option<View>, Option<Halted>),
     ) -> GroupInner<M> {
         let Inner {
             links,
@@ -555,30 +576,9 @@ impl Groups {
             slots,
             ..
         } = &*self.0;
-        let (id, network) = (*config.group_id(), *links.network_id());
-        let local = links.local_id();
+        let (network, local) = (*links.network_id(), links.local_id());
         let slot = slots.fetch_add(1, Ordering::AcqRel);
-        let mut shared = Shared::new(Metrics::new(&[
-            label("network", &network),
-            label("group", &id),
-        ]));
-        shared.kept = self
-            .0
-            .role
-            .get()
-            .and_then(|role| RoleState::new(role, &config));
-        shared.changes = Some(self.0.changes.of(id));
-        shared.predecessors = Mutex::new(config.naming.predecessors.clone());
-        let shared = Arc::new(shared);
-        let applier = Arc::new(
-            Applier::new(
-                slot,
-                Arc::clone(inbox),
-                Arc::clone(&shared),
-                links.tasks().clone(),
-            )
-            .with_carrier(view.clone()),
-        );
+        let shared = Arc::new(self.shared_for(&config));
         let core = core_config(&config, &machine, local);
         let durable = self.0.durable
             && self
@@ -591,6 +591,11 @@ impl Groups {
         } else {
             config
         });
+        let calls = (config.is_programs() && !config.naming.is_internal)
+            .then(|| Calls::new(&self.0.watchdog, (slot, inbox), &shared, &config));
+        let tasks = links.tasks();
+        let applier = Applier::new(slot, Arc::clone(inbox), Arc::clone(&shared), tasks.clone());
+        let applier = Arc::new(applier.with_carrier(view.clone()).with_calls(calls));
         let outlet = Outlet {
             slot,
             local,
@@ -599,8 +604,12 @@ impl Groups {
         };
         let replica =
             Replica::new(machine, storage, network, &config, outlet).with_factory(factory);
-        let running = Arc::clone(&applier).run(replica);
-        links.tasks().spawn(running);
+        if config.shard.is_none() {
+            tasks.spawn(Arc::clone(&applier).run(replica));
+        } else if let Err(error) = Arc::clone(&applier).run_on_thread(replica) {
+            let why = format!("the machine's thread cannot start: {error}");
+            refusal.get_or_insert_with(|| Halted::until_restart(&why));
+        }
         let join = Join {
             slot,
             config: Arc::clone(&config),

@@ -6,7 +6,10 @@ use {
         index::{Index, Term},
         stall::Stall,
     },
-    mosaik_peers::util::{PeerId, inspection::report::Problem},
+    mosaik_peers::util::{
+        PeerId,
+        inspection::{problem_kind, report::Problem},
+    },
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::{self, Member},
 };
@@ -167,13 +170,15 @@ impl GroupStatus {
         self.of(Standing::Voter)
     }
 
-    /// Returns why this member may be unable to serve clients, if it knows.
+    /// Returns why this member may be unable to serve clients, if it knows. The text is for those
+    /// clients, so it never has a panic's message.
     #[doc(hidden)]
     pub fn obstacle(&self) -> Option<String> {
-        let error = self.problems.iter().find(|problem| problem.is_error);
+        let mut errors = self.problems.iter().filter(|problem| problem.is_error);
+        let error = errors.find(|problem| problem.kind != problem_kind::RESTORED_MACHINE);
         let (halted, stall) = (self.halted.as_ref(), self.stall.as_ref());
         halted
-            .map(ToString::to_string)
+            .map(Halted::summary)
             .or(stall.map(ToString::to_string))
             .or(error.map(|problem| problem.detail.clone()))
     }

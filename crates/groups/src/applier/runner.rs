@@ -14,6 +14,7 @@ use {
             replica::{CaughtUp, Replica},
         },
         Applied, Applier, MAX_QUERIES, PendingQuery, Work,
+        watchdog::Call,
     },
     crate::driver::{
         proposing::results::Awaited,
@@ -92,7 +93,10 @@ impl<M: StateMachine> Runner<M> {
         poll_fn(|cx| {
             loop {
                 if self.halted.is_none() {
-                    match self.replica().poll(cx) {
+                    let call = self.begin_sync_call();
+                    let polled = self.replica().poll(cx);
+                    drop(call);
+                    match polled {
                         Ok(None) => {}
                         Ok(Some(end)) => {
                             self.caught_up(end);
@@ -167,7 +171,28 @@ impl<M: StateMachine> Runner<M> {
         }
     }
 
+    /// Has the watchdog time a call of the state machine.
+    fn begin_call(&self) -> Option<Call> {
+        Some(self.applier.calls.as_ref()?.begin())
+    }
+
+    /// Like [`Self::begin_call`], unless a sync session runs, which may be loading a large state.
+    fn begin_sync_call(&mut self) -> Option<Call> {
+        if self.replica().is_catching_up() {
+            return None;
+        }
+        self.begin_call()
+    }
+
     async fn work(&mut self, work: Work<M>) {
+        let _call = match work {
+            // Replies do not call the state machine, and a starting member may take long to load or
+            // save a large state.
+            Work::Resolve(..) | Work::Refuse(..) | Work::Restore(_) => None,
+            Work::Save(_) if !self.applier.shared.is_online() => None,
+            Work::Receive(..) => self.begin_sync_call(),
+            _ => self.begin_call(),
+        };
         match work {
             Work::Apply(entries, awaited) => self.apply(&entries, awaited),
             Work::StartOver => self.start_over(),
@@ -353,12 +378,18 @@ impl<M: StateMachine> Runner<M> {
         }
     }
 
-    /// Spawns blocking work. Network shutdown waits for it.
+    /// Spawns blocking work. Network shutdown waits for it, unless it abandons the state machine.
     fn spawn_blocking(&self, what: impl FnOnce() + Send + 'static) {
         let running = mosaik_peers::util::spawn_blocking(what);
+        let abandoned = self.applier.abandoned();
         self.applier.tasks.spawn_to_end(async move {
-            // The join result can be ignored, because the task itself catches panics in user code.
-            drop(running.await);
+            tokio::select! {
+                biased;
+                // The join result can be ignored, because the work itself catches panics in user
+                // code.
+                _ = running => {}
+                () = abandoned => {}
+            }
         });
     }
 

@@ -115,6 +115,8 @@ pub(crate) enum Action {
     Keep,
     /// The group's `PeerPolicy` has changed.
     ReviewPeerPolicy,
+    /// The state machine has become stuck, or has returned.
+    ReviewFitness,
     Allow(PeerId, crate::peer_policy::Intent),
     Forget,
     Erase,

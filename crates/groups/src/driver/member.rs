@@ -187,6 +187,7 @@ impl Member {
                 }
             }
             Action::ReviewPeerPolicy => self.review_peer_policy(io),
+            Action::ReviewFitness => self.touched = true,
             Action::Allow(peer, intent) => self.release_held_commands(peer_key(&peer), intent, io),
             Action::Forget => self.handle(Input::Forget, io),
             Action::Erase => self.erase(),
@@ -271,6 +272,7 @@ impl Member {
             held,
             self.health.deadline(),
             self.hand_over_due(),
+            self.log.stall_warning.deadline(),
             self.log.copying.deadline(),
         ];
         let next = next.into_iter().flatten().min();
@@ -296,7 +298,10 @@ impl Member {
     }
 
     pub(super) fn halt(&mut self, why: Halted) {
-        error!(group = ?self.config.group_id(), %why, "group has stopped on this node");
+        if self.shared.should_log_halt(&why) {
+            let (group, machine) = (self.config.group_id(), self.shared.machine_name());
+            error!(?group, machine, %why, "group has stopped on this node");
+        }
         self.end_reason = Some(EndReason::Halted(why));
     }
 }

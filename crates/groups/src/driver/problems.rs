@@ -2,17 +2,23 @@
 
 use {
     super::setup::Shared,
+    crate::error::Halted,
     core::sync::atomic::Ordering,
     mosaik_peers::util::inspection::{problem_kind, report::Problem},
 };
 
 pub fn log_problem(problem: &Problem) {
+    log(problem, None);
+}
+
+fn log(problem: &Problem, machine: Option<&str>) {
+    let panic = Some(&*problem.panic_message).filter(|message| !message.is_empty());
     let (group, kind) = (problem.subject.id, &problem.kind);
     let (detail, remedy) = (&problem.detail, &problem.remedy);
     if problem.is_error {
-        error!(?group, "{kind}: {detail}. {remedy}");
+        error!(?group, machine, panic, "{kind}: {detail}. {remedy}");
     } else {
-        warn!(?group, "{kind}: {detail}. {remedy}");
+        warn!(?group, machine, panic, "{kind}: {detail}. {remedy}");
     }
 }
 
@@ -22,8 +28,31 @@ impl Shared {
         if self.status.lock().problems.contains(&problem) {
             return;
         }
-        log_problem(&problem);
+        if self.should_log(&problem.kind, &problem.panic_message) {
+            log(&problem, self.machine_name());
+        }
         self.raise_silently(problem);
+    }
+
+    /// Returns the name of the machine whose shard the group is.
+    pub(super) fn machine_name(&self) -> Option<&str> {
+        self.shard.as_ref().map(|(shard, _)| &*shard.name)
+    }
+
+    /// Returns whether to log a problem. One line stands for all shards of a machine.
+    pub(super) fn should_log(&self, kind: &str, panic_message: &str) -> bool {
+        let shard = self.shard.as_ref();
+        shard.is_none_or(|(shard, logged)| logged.note(shard, kind, panic_message))
+    }
+
+    pub(super) fn should_log_halt(&self, why: &Halted) -> bool {
+        let message = why.panic_message().unwrap_or_default();
+        self.should_log(problem_kind::HALTED_GROUP, message)
+    }
+
+    /// Returns whether a call of the state machine has run for too long, and has not returned.
+    pub fn is_stuck(&self) -> bool {
+        self.is_stuck.load(Ordering::Relaxed)
     }
 
     /// Like [`Self::raise`], for a problem that has been logged.

@@ -14,6 +14,7 @@ use {
         index::Index,
         keeping::RoleState,
         metrics::Metrics,
+        shard::{Logged, MachineShard},
         status::{GroupStatus, Role},
         store::{NodeStore, Saved},
         when::{Leadership, Progress},
@@ -182,6 +183,10 @@ pub struct Shared {
     pub origin: Mutex<Option<crate::founding::directories::Origin>>,
     /// Whether a majority of the voters has another state than this member.
     pub(crate) is_outvoted: core::sync::atomic::AtomicBool,
+    /// Whether a call of the state machine has run for too long, and has not returned.
+    pub(crate) is_stuck: core::sync::atomic::AtomicBool,
+    /// Set if the group is a machine's shard.
+    pub(crate) shard: Option<(MachineShard, Arc<Logged>)>,
     /// When this member last gave up its side of a fork, and began to join the other.
     pub merged_at: Mutex<Option<Instant>>,
     /// The collections whose content has moved or will move into this one.
@@ -213,6 +218,8 @@ impl Shared {
             writes: FailedWrites::default(),
             origin: Mutex::default(),
             is_outvoted: false.into(),
+            is_stuck: false.into(),
+            shard: None,
             merged_at: Mutex::default(),
             predecessors: Mutex::default(),
             namesakes: Mutex::default(),
@@ -338,8 +345,9 @@ impl Join {
     /// Ends the group without starting it.
     pub(crate) fn refuse(&self, why: Option<Halted>) {
         static REFUSED: mosaik_peers::util::Unlogged = mosaik_peers::util::Unlogged::new();
-        if let Some(why) = &why {
-            error!(group = ?self.config.group_id(), %why, "group cannot start on this node");
+        if let Some(why) = why.as_ref().filter(|why| self.shared.should_log_halt(why)) {
+            let (group, machine) = (self.config.group_id(), self.shared.machine_name());
+            error!(?group, machine, %why, "group cannot start on this node");
             REFUSED.tell(format_args!(
                 "{} cannot start on this node: {why}",
                 self.config.subject().label()

@@ -92,6 +92,10 @@ impl<M: StateMachine> Replica<M> {
         self.catching_up.is_some() && self.parts.touched
     }
 
+    pub(crate) const fn is_catching_up(&self) -> bool {
+        self.catching_up.is_some()
+    }
+
     /// Cancels the sync session if its snapshot ends before command `upto` and the session has
     /// not modified the state yet.
     pub(crate) fn abandon_before(&mut self, upto: Index) -> Option<CaughtUp> {

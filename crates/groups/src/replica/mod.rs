@@ -35,7 +35,10 @@ use {
         panic::AssertUnwindSafe,
     },
     digests::Digests,
-    mosaik_peers::{primitives::Datum, util::NetworkId},
+    mosaik_peers::{
+        primitives::Datum,
+        util::{NetworkId, texts},
+    },
     mosaik_protocol::consensus::{CommittedEntry, EntryBody},
     parts::Parts,
     saving::Initial,
@@ -413,7 +416,7 @@ fn guarded<T>(what: &str, code: impl FnOnce() -> T) -> Result<T, Halted> {
 }
 
 fn panicked(what: &str, panic: &(dyn Any + Send)) -> Halted {
-    Halted::Other(format!("{what} panicked: {}", panic_text(panic)).into())
+    Halted::Other(texts::panicked(what, &panic_text(panic)).into())
 }
 
 pub fn panic_text(panic: &(dyn Any + Send)) -> String {

@@ -9,6 +9,7 @@ mod machines;
 mod meeting;
 mod problems;
 mod results;
+mod stuck;
 mod sync;
 mod together;
 mod traffic;

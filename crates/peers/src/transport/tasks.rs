@@ -1,9 +1,10 @@
 //! Tracks a network's tasks and cancels them when it closes.
 
 use {
+    crate::util::threads::detach,
     futures::future::BoxFuture,
-    std::{future::Future, time::Duration},
-    tokio::{runtime::Handle, task::JoinHandle},
+    std::{future::Future, io, time::Duration},
+    tokio::{runtime::Handle, sync::oneshot, task::JoinHandle},
     tokio_util::{
         sync::{CancellationToken, DropGuard},
         task::{AbortOnDropHandle, TaskTracker},
@@ -56,6 +57,34 @@ impl Tasks {
     /// Spawns `future` without cancelling it on close. It must watch [`Tasks::cancelled`] itself.
     pub fn spawn_to_end(&self, future: impl Future<Output = ()> + Send + 'static) {
         drop(self.start(Box::pin(future)));
+    }
+
+    /// Like [`Tasks::spawn`], for a `task` that may block for ever. The task runs on a detached
+    /// thread, for which neither the runtime nor the process waits. Closing the network waits for
+    /// that thread only until `abandoned` resolves.
+    pub fn spawn_on_thread(&self, name: &str, task: Task, abandoned: Task) -> io::Result<()> {
+        let runtime = self.runtime.clone().unwrap_or_else(Handle::current);
+        let (mut done, end) = oneshot::channel::<()>();
+        let cancelled = self.cancelled();
+        detach(name, runtime, move |runtime| {
+            runtime.block_on(async {
+                tokio::select! {
+                    biased;
+                    () = cancelled => {}
+                    // The runtime drops the receiver when it shuts down.
+                    () = done.closed() => {}
+                    () = task => {}
+                }
+            });
+        })?;
+        self.spawn_to_end(async move {
+            tokio::select! {
+                biased;
+                _ = end => {}
+                () = abandoned => {}
+            }
+        });
+        Ok(())
     }
 
     /// Like [`Tasks::spawn`], for work that should end before the node leaves its groups.

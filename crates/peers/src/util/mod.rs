@@ -30,7 +30,7 @@ mod short;
 pub mod slots;
 pub mod space;
 pub mod texts;
-mod threads;
+pub(crate) mod threads;
 #[doc(hidden)]
 mod timeouts;
 #[doc(hidden)]

@@ -59,6 +59,16 @@ pub fn needs_restart(why: &str) -> bool {
     why.ends_with(RESTART)
 }
 
+/// Returns the text for a `Halted::Other` after `what` has panicked with `message`.
+pub fn panicked(what: &str, message: &str) -> String {
+    format!("{what} panicked: {message}")
+}
+
+/// Splits a text of [`panicked`] into what has panicked and the panic's message.
+pub fn split_panic(why: &str) -> Option<(&str, &str)> {
+    why.split_once(" panicked: ")
+}
+
 /// Removes the first sentence of a stall's message, if it lists the missing voters.
 pub fn without_missing_voters(message: &str) -> &str {
     match message.split_once(". ") {

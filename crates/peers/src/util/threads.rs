@@ -1,14 +1,34 @@
-//! Runs blocking work on tokio's thread pool.
+//! Runs blocking work on tokio's thread pool, or on threads that may never end.
 
 use {
     core::{
         any::Any,
+        cell::Cell,
         marker::PhantomData,
+        panic::AssertUnwindSafe,
         pin::Pin,
         task::{Context, Poll},
     },
-    tokio::task::{JoinError, JoinHandle},
+    std::{
+        io,
+        panic::{catch_unwind, resume_unwind},
+        sync::mpsc,
+        thread,
+    },
+    tokio::{
+        runtime::Handle,
+        sync::oneshot,
+        task::{JoinError, JoinHandle},
+    },
 };
+
+/// The stack size of a detached thread. Such a thread runs a program's code, and cannot learn the
+/// size that the program has given tokio's threads.
+const STACK_BYTES: usize = 8 << 20;
+
+thread_local! {
+    static IS_DETACHED: Cell<bool> = const { Cell::new(false) };
+}
 
 type Erased = Box<dyn Any + Send>;
 
@@ -18,13 +38,50 @@ pub struct Blocking<T>(JoinHandle<Erased>, PhantomData<fn() -> T>);
 
 /// Like tokio's `spawn_blocking`, but boxes the work. Otherwise tokio would compile a task type for
 /// each closure.
+///
+/// The work of a [detached](crate::transport::tasks::Tasks::spawn_on_thread) thread is detached too.
 pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
     Blocking(spawn_erased(Box::new(|| Box::new(work()))), PhantomData)
 }
 
 #[inline(never)]
 fn spawn_erased(work: Box<dyn FnOnce() -> Erased + Send>) -> JoinHandle<Erased> {
-    tokio::task::spawn_blocking(work)
+    if !IS_DETACHED.get() {
+        return tokio::task::spawn_blocking(work);
+    }
+    // Send the work once the thread exists, so that the pool can take the work otherwise.
+    let (give, take) = mpsc::sync_channel::<Box<dyn FnOnce() -> Erased + Send>>(1);
+    let (done, end) = oneshot::channel();
+    let started = detach("mosaik-blocking", Handle::current(), move |_| {
+        if let Ok(work) = take.recv() {
+            // The receiver is gone if the runtime has shut down.
+            drop(done.send(catch_unwind(AssertUnwindSafe(work))));
+        }
+    });
+    if started.is_err() {
+        return tokio::task::spawn_blocking(work);
+    }
+    give.send(work).expect("the thread waits for its work");
+    tokio::spawn(async move {
+        let result = end.await.expect("the thread catches panics");
+        result.unwrap_or_else(|panic| resume_unwind(panic))
+    })
+}
+
+/// Runs `work` on a new thread in the context of `runtime`. Unlike the threads of tokio's pool, the
+/// thread does not delay the runtime's shutdown.
+pub(crate) fn detach(
+    name: &str,
+    runtime: Handle,
+    work: impl FnOnce(&Handle) + Send + 'static,
+) -> io::Result<()> {
+    let builder = thread::Builder::new().name(name.to_owned());
+    let started = builder.stack_size(STACK_BYTES).spawn(move || {
+        IS_DETACHED.set(true);
+        let _context = runtime.enter();
+        work(&runtime);
+    });
+    started.map(drop)
 }
 
 impl<T: 'static> Future for Blocking<T> {
@@ -43,7 +100,7 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
         .map_err(JoinError::try_into_panic)
     {
         Ok(result) => result,
-        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        Err(Ok(panic)) => resume_unwind(panic),
         // The runtime is shutting down, and will drop this task.
         Err(Err(_)) => core::future::pending().await,
     }

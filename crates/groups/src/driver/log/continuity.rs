@@ -12,14 +12,52 @@ use {
         stall::Stall,
         status::peer_id,
     },
+    core::time::Duration,
     mosaik_peers::{
         discovery::Obstacle,
-        util::{PeerId, inspection::unix_millis, texts},
+        util::{
+            PeerId,
+            inspection::{problem_kind, unix_millis},
+            texts,
+        },
     },
-    mosaik_primitives::Digest,
+    mosaik_primitives::{Digest, time::Instant},
     mosaik_protocol::consensus::{self, Input, Lineage},
     std::{path::PathBuf, sync::Arc},
 };
+
+/// How long a stall lasts before it is logged. With a short election timeout, the core also reports
+/// one while members are only starting, and the log's advice to recover would then do harm.
+const STALL_LOG_DELAY: Duration = Duration::from_secs(10);
+
+/// Decides when a stall is logged. The status shows a stall at once.
+#[derive(Debug, Default)]
+pub(crate) struct StallWarning {
+    /// When the current stall began.
+    since: Option<Instant>,
+    /// Whether the stall has changed since it was last logged.
+    has_changed: bool,
+}
+
+impl StallWarning {
+    /// Notes that a stall has begun, changed or ended.
+    fn note(&mut self, is_stalled: bool, now: Instant) {
+        self.since = is_stalled.then(|| self.since.unwrap_or(now));
+        self.has_changed = is_stalled;
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        let since = self.since.filter(|_| self.has_changed)?;
+        Some(since + STALL_LOG_DELAY)
+    }
+
+    /// Returns whether to log the stall now.
+    fn take_due(&mut self, now: Instant) -> bool {
+        let is_due = self.deadline().is_some_and(|deadline| deadline <= now);
+        self.has_changed &= !is_due;
+        is_due
+    }
+}
 
 /// Returns why credentials or releases separate running members from this node, with the remedy. A
 /// recovery would then fork the group.
@@ -99,10 +137,21 @@ impl Member {
         if current.is_some() && current != self.shared.status.lock().stall {
             self.report_stall(io);
         }
+        self.log_stall(io);
     }
 
     fn report_stall(&mut self, io: &Io) {
-        let group = *self.config.group_id();
+        self.log
+            .stall_warning
+            .note(self.log.stall.is_some(), io.now);
+        self.log_stall(io);
+        self.publish_stall(io);
+    }
+
+    fn log_stall(&mut self, io: &Io) {
+        if !self.log.stall_warning.take_due(io.now) {
+            return;
+        }
         // A guest that has not joined its zone yet has its own log message for the wait.
         let is_joining = io
             .warden
@@ -111,10 +160,11 @@ impl Member {
         if let Some(stall) = self
             .stall_to_report()
             .filter(|_| self.log.low_space.is_none() && !is_joining)
+            && self.shared.should_log(problem_kind::STALLED_GROUP, "")
         {
-            tracing::warn!(target: "mosaik::groups::stall", ?group, "{stall}");
+            let (group, machine) = (self.config.group_id(), self.shared.machine_name());
+            tracing::warn!(target: "mosaik::groups::stall", ?group, machine, "{stall}");
         }
-        self.publish_stall(io);
     }
 
     /// Returns whether the servers deny this client access. Their voters then only seem to be
@@ -244,4 +294,28 @@ impl Member {
             }
         }
     }
+}
+
+#[test]
+fn a_stall_is_logged_once_it_has_lasted_ten_seconds_and_then_at_each_change() {
+    let mut warning = StallWarning::default();
+    // Each row has the second, what the core reports then, and whether the stall is logged.
+    for (second, is_stalled, is_logged) in [
+        (0, Some(true), false),
+        (2, Some(false), false),
+        (10, None, false),
+        (20, Some(true), false),
+        (25, Some(true), false),
+        (29, None, false),
+        (30, None, true),
+        (31, None, false),
+        (32, Some(true), true),
+    ] {
+        let now = Instant::ZERO + Duration::from_secs(second);
+        if let Some(is_stalled) = is_stalled {
+            warning.note(is_stalled, now);
+        }
+        assert_eq!(warning.take_due(now), is_logged, "{second}");
+    }
+    assert_eq!(warning.deadline(), None);
 }

@@ -1,5 +1,5 @@
-//! [`Fitness`]: makes a leader hand over if its disk is full, slow or hung, or its state is wrong
-//! (ADR 46).
+//! [`Fitness`]: makes a leader hand over if its disk is full, slow or hung, its state is wrong, or
+//! its state machine is stuck (ADR 46).
 
 use {
     crate::driver::member::Member,
@@ -44,7 +44,8 @@ impl Fitness {
 impl Member {
     /// Decides whether and when to hand over.
     pub(crate) fn review_fitness(&mut self, status: &Status, now: Instant) {
-        let is_unfit = self.log.lacks_space() || self.shared.has_diverged();
+        let is_unfit =
+            self.log.lacks_space() || self.shared.has_diverged() || self.shared.is_stuck();
         let (fitness, timeout) = (
             &mut self.log.fitness,
             self.config.consensus().election_timeout,

@@ -23,6 +23,7 @@ use {
     },
     carrying::Carrying,
     compaction::Compaction,
+    continuity::StallWarning,
     copying::Copying,
     fitness::Fitness,
     mosaik_primitives::time::Instant,
@@ -55,6 +56,7 @@ pub(super) struct Log {
     paced_as: Option<(Lineage, LogIndex)>,
     /// The stall that the consensus core has reported.
     stall: Option<Stall>,
+    pub(super) stall_warning: StallWarning,
     low_space: Option<mosaik_storage::Shortage>,
     /// Whether the member has dropped a snapshot during this shortage, and so cannot catch up.
     lacks_snapshot: bool,
@@ -82,6 +84,7 @@ impl Log {
             pacing: Pacing::new(now),
             paced_as: None,
             stall: None,
+            stall_warning: StallWarning::default(),
             low_space: None,
             lacks_snapshot: false,
             fitness: Fitness::default(),

@@ -131,6 +131,42 @@ kinds! {
                 problem names the cause of the last failure.",
             remedy: "Look at the errors that the program receives.",
         }
+        STUCK_STATE_MACHINE = "stuck state machine" {
+            severity: "error",
+            meaning: "One call of a [machine](machines.md) or of a group's `StateMachine` has run \
+                for 10 s. Until the call returns, the member hands over its leadership, and its \
+                server is not ready. Loading a snapshot does not count.",
+            remedy: "Deploy a build in which the call returns sooner. To give up a machine's \
+                command, restart the servers with `--skip` and the position in the message.",
+        }
+        PAUSED_SHARD = "paused shard" {
+            severity: "error",
+            meaning: "A command of a [machine](machines.md) has panicked, and has not been skipped \
+                within 3 s: a member has not reported the panic, or the command has no caller. \
+                The shard serves nobody, and its server is not ready.",
+            remedy: "Start the members that the message names, or deploy a fix. To give up the \
+                command, restart the servers with `--skip` and the position in the message.",
+        }
+        SKIPPED_COMMAND = "skipped command" {
+            severity: "warning",
+            meaning: "A [machine](machines.md) has skipped a command within the last hour, \
+                because the command panicked or an operator ordered the skip.",
+            remedy: "Fix the code at the location in the message.",
+        }
+        RESTORED_MACHINE = "restored machine" {
+            severity: "error",
+            meaning: "A [machine](machines.md) has been restored or recovered, so its timers and \
+                its leader's tasks wait: they could repeat an effect. Clients are served, and \
+                the servers are ready.",
+            remedy: "Check which effects have happened since the backup, and run \
+                `mosaik machine resume`.",
+        }
+        DIFFERING_CLOCKS = "differing clocks" {
+            severity: "warning",
+            meaning: "This server's clock differs from those of a [machine's](machines.md) other \
+                members by more than 1 s, so timers may fire late.",
+            remedy: "Synchronise the servers' clocks.",
+        }
         UNSTORED_OUTPUTS = "unstored outputs" {
             severity: "warning",
             meaning: "A machine's leader cannot publish its [outputs](machines.md#outputs). The \

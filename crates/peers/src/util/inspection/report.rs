@@ -40,7 +40,7 @@ pub use report;
 
 reports! {
     /// The state of one node. It contains names and counts, but no items, requests, values, keys or
-    /// tickets.
+    /// tickets, unless the program quotes one in a [panic's message](Problem::panic_message).
     pub struct Report {
         /// The node's peer id and name.
         pub node: Subject,
@@ -115,6 +115,9 @@ reports! {
         pub detail: String,
         /// What the operator can do.
         pub remedy: String,
+        /// The message of the program's panic, if one has caused the problem. The message may quote
+        /// the program's data, so unlike `detail` it is never passed on to clients.
+        pub panic_message: String,
     }
 
     /// A connection to a peer.
@@ -249,12 +252,16 @@ reports! {
         pub topic: Option<TopicReport>,
         /// Who may do what, in words, if the group is a topic.
         pub access: String,
-        /// The versions, if the group is a machine.
+        /// The versions, size and load, if the group is a machine or one of its shards.
         pub machine: Option<MachineReport>,
     }
 
-    /// A member of a machine.
+    /// A member of a machine, or of one of its shards.
     pub struct MachineReport {
+        /// The machine's name.
+        pub name: String,
+        /// The shard's index, which is 0 for a machine without shards.
+        pub shard: u32,
         /// The active version, or 0 if this member has none yet.
         pub active: u32,
         /// The oldest version that this member's build can run.
@@ -265,6 +272,21 @@ reports! {
         pub outputs: u64,
         /// The outputs that the machine's topic has yet to store.
         pub unstored_outputs: u64,
+        /// The commands to other shards that those have not confirmed.
+        pub unconfirmed_commands: u64,
+        /// The encoded size of the state, as of its latest digest. `None` before the first.
+        pub bytes: Option<u64>,
+        /// The timers that are set.
+        pub timers: u64,
+        /// The commands that have been skipped so far.
+        pub skips: u64,
+        /// The longest time that this member has taken to apply a log entry, which can hold a batch
+        /// of commands. Covers the last one to two minutes.
+        pub longest_apply_us: u64,
+        /// The longest time that this member has taken to answer a query, like `longest_apply_us`.
+        pub longest_query_us: u64,
+        /// The program's own gauges.
+        pub gauges: Vec<GaugeReport>,
     }
 
     /// A topic.
@@ -390,6 +412,33 @@ reports! {
         pub detail: String,
         /// How long the node has waited.
         pub for_ms: u64,
+    }
+}
+
+/// A gauge that a program's machine reports.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct GaugeReport {
+    /// The name that the program has given the gauge.
+    pub name: String,
+    /// The latest value.
+    pub value: f64,
+}
+
+impl PartialEq for GaugeReport {
+    fn eq(&self, other: &Self) -> bool {
+        self.name == other.name && self.value.to_bits() == other.value.to_bits()
+    }
+}
+
+impl Eq for GaugeReport {}
+
+impl MachineReport {
+    /// Returns the commands and outputs that wait to leave the shard.
+    pub const fn backlog(&self) -> u64 {
+        self.unconfirmed_commands
+            .saturating_add(self.unstored_outputs)
     }
 }
 
