@@ -47,9 +47,10 @@ pub mod inspect {
     #[doc(hidden)]
     pub use mosaik_node::inspect::problem_kind;
     pub use mosaik_node::inspect::{
-        CallerReport, ConsumerGroupReport, ConsumerReport, FlowReport, GroupReport, HandlerReport,
-        InspectError, LocalNode, LocksReport, MachineReport, MemberReport, PeerReport, Problem,
-        ProducerReport, QueueReport, RefusalReport, Remote, Report, StoppedDirectory, Subject,
-        TicketReport, TopicReport, WaitReport, local_nodes, stopped_directories,
+        CallerReport, ConsumerGroupReport, ConsumerReport, FlowReport, GaugeReport, GroupReport,
+        HandlerReport, InspectError, LocalNode, LocksReport, MachineReport, MemberReport,
+        PeerReport, Problem, ProducerReport, QueueReport, RefusalReport, Remote, Report,
+        StoppedDirectory, Subject, TicketReport, TopicReport, WaitReport, local_nodes,
+        stopped_directories,
     };
 }

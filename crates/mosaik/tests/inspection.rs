@@ -267,13 +267,14 @@ async fn peers_inspect_only_where_it_is_allowed_and_while_their_ticket_is_valid(
 
 // Guarantees: I1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_panic_of_the_state_machine_is_reported_without_its_message() {
+async fn a_panic_of_the_state_machine_is_reported_with_its_message_apart() {
     let node = start_node(isolated(network_id())).await;
     let group = join_with(&node, together(1));
     within("online", group.when().online()).await;
     assert!(within("the command", group.execute(POISON)).await.is_err());
     let halted = problem(&node, "halted group", core::any::type_name::<Counter>()).await;
     assert_eq!(halted.detail, "the state machine panicked at command 1");
+    assert!(halted.panic_message.contains("what no counter can count"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

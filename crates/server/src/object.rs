@@ -5,7 +5,7 @@ use {
     mosaik_collections::{StoreId, description::Description},
     mosaik_groups::naming::TOPIC_PREFIX,
     mosaik_node::cluster::ClusterId,
-    mosaik_peers::util::{GroupId, texts},
+    mosaik_peers::util::{GroupId, inspection::report::MachineReport, texts},
     mosaik_primitives::Digest,
     mosaik_state::cluster::{Generation, MachineDescription},
     mosaik_topics::state::root,
@@ -34,7 +34,7 @@ pub struct Object {
     pub value_type: Option<String>,
     /// The number of entries or items, unless the object is unavailable, unreadable or a machine.
     pub entries: Option<u64>,
-    /// The size of those entries or items.
+    /// The size of those entries or items, or of the state of a machine's shard.
     pub bytes: Option<u64>,
     /// The access rules, such as `secret`, or `writer ticket` with the start of the validator's
     /// signature.
@@ -53,6 +53,9 @@ pub struct Object {
     /// Whether the object is still on its way to those servers.
     #[serde(default)]
     pub is_moving: bool,
+    /// The load of a machine's shard on one of its servers, without the program's gauges.
+    #[serde(default)]
+    pub machine: Option<MachineReport>,
 }
 
 /// The rest of an object's description.
@@ -180,6 +183,7 @@ impl Object {
             typed_rules: Vec::new(),
             servers: Vec::new(),
             is_moving: false,
+            machine: None,
         };
         Ok((object, details))
     }

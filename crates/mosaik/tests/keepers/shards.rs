@@ -16,7 +16,7 @@ use {
     },
     mosaik::{
         groups::Halted,
-        keepers::{Cluster, Selection},
+        keepers::{Cluster, Selection, Server},
         machines::{Member, Outputs, Stopped},
         network::control,
     },
@@ -69,7 +69,12 @@ async fn all_shards_are_listed_restored_as_one_cut_and_dropped_together() {
         matches!(stopped, Halted::Machine(Stopped::Shards { .. })),
         "{stopped:?}"
     );
+    super::problem(&server.node, "shards 1-7: the servers have this machine").await;
     super::problem(&server.node, "no empty shard is created").await;
+    super::problem(&server.node, "this server's program has `shards: 8`").await;
+    let readiness = Server::check_ready(&server.node).unwrap_err();
+    let told = format!("{readiness} {:?}", server.node.inspect().problems);
+    assert!(!told.contains("mosaik drop"), "{told}");
     close(miscounted, &server).await;
     let member = open(&server).await;
     lists(&client, &ROWS).await;

@@ -44,7 +44,7 @@ pub fn unguarded(who: &str) -> Refusal {
     )
 }
 
-pub fn unopened_machine(name: &str) -> Refusal {
+pub(super) fn unopened_machine(name: &str) -> Refusal {
     Refusal::unavailable(
         format!("this server's program has not opened the machine {name:?}"),
         "Start the program that has the machine, or remove the machine with `mosaik drop`. \

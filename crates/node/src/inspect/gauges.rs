@@ -1,10 +1,11 @@
 //! Exports the parts of a report that alerts need as metrics.
 //!
 //! Anybody may be able to read metrics, and a collection's name is its key, so streams and groups
-//! are labelled with their ids, as in all other metrics. A topic's name is no secret.
+//! are labelled with their ids, as in all other metrics. The name of a topic
+//! or a machine is no secret.
 
 use {
-    super::Report,
+    super::{MachineReport, Report},
     crate::subsystems::Subsystems,
     chrono::Utc,
     core::time::Duration,
@@ -26,6 +27,12 @@ const TOPIC_ITEMS: &str = "mosaik.topics.items";
 const TOPIC_LAG: &str = "mosaik.topics.lag";
 const DEAD_LETTERS: &str = "mosaik.topics.dead_letters";
 const MISSED: &str = "mosaik.topics.missed";
+const MACHINE_BYTES: &str = "mosaik.machines.bytes";
+const TIMERS: &str = "mosaik.machines.timers";
+const UNCONFIRMED: &str = "mosaik.machines.unconfirmed_commands";
+const UNSTORED: &str = "mosaik.machines.unstored_outputs";
+const SKIPS: &str = "mosaik.machines.skips";
+const MACHINE_GAUGE: &str = "mosaik.machines.gauge";
 const EXPIRY: &str = "mosaik.tickets.expiry";
 const PLAN: &str = "mosaik.servers.plan";
 const SPARES: &str = "mosaik.servers.spares";
@@ -45,6 +52,12 @@ pub(crate) fn describe() {
         Gauge(TOPIC_LAG, "Items that a consumer group has not acknowledged"),
         Gauge(DEAD_LETTERS, "Items that a consumer group has given up"),
         Gauge(MISSED, "Unacknowledged items of a consumer group that retention has removed"),
+        Gauge(MACHINE_BYTES, "Encoded size of a shard's state"),
+        Gauge(TIMERS, "Timers that a shard has set"),
+        Gauge(UNCONFIRMED, "Commands of a shard that other shards have not confirmed"),
+        Gauge(UNSTORED, "Outputs of a shard that no topic has stored yet"),
+        Gauge(SKIPS, "Commands that a shard has skipped"),
+        Gauge(MACHINE_GAUGE, "A gauge of the program's own"),
         Gauge(EXPIRY, "When a ticket of this node expires, in Unix seconds"),
         Gauge(PLAN, "1 for the state of the servers' plan"),
         Gauge(SPARES, "Running spares that are not retired"),
@@ -62,7 +75,7 @@ impl Exported {
     fn replace(&mut self, values: Values) {
         // A recorder cannot forget a gauge, so give it a value on which no alert fires.
         for (name, labels) in self.0.keys().filter(|key| !values.contains_key(key)) {
-            let is_count = ![CAN_LOSE, EXPIRY].contains(name);
+            let is_count = ![CAN_LOSE, EXPIRY, MACHINE_GAUGE].contains(name);
             metrics::gauge!(*name, labels.clone()).set(if is_count { 0.0 } else { f64::NAN });
         }
         for ((name, labels), value) in &values {
@@ -155,11 +168,37 @@ pub(super) fn values(report: &Report) -> Values {
         key.1.push(Label::new("severity", severity));
         *values.entry(key).or_default() += 1.0;
     }
+    for machine in report.groups.iter().flat_map(|group| &group.machine) {
+        add_machine(&mut values, &network, machine);
+    }
     if let Some(plan) = &report.plan {
         values.insert(key(PLAN, "state", plan.state.to_string()), 1.0);
         values.extend(progress(plan).map(|(name, value)| ((name, vec![network.clone()]), value)));
     }
     values
+}
+
+fn add_machine(values: &mut Values, network: &Label, machine: &MachineReport) {
+    let labels = vec![
+        network.clone(),
+        Label::new("machine", machine.name.clone()),
+        Label::new("shard", machine.shard.to_string()),
+    ];
+    let counts = [
+        (TIMERS, machine.timers),
+        (UNCONFIRMED, machine.unconfirmed_commands),
+        (UNSTORED, machine.unstored_outputs),
+        (SKIPS, machine.skips),
+    ];
+    let bytes = machine.bytes.map(|bytes| (MACHINE_BYTES, bytes));
+    for (name, value) in counts.into_iter().chain(bytes) {
+        values.insert((name, labels.clone()), value as f64);
+    }
+    for gauge in &machine.gauges {
+        let mut labels = labels.clone();
+        labels.push(Label::new("name", gauge.name.clone()));
+        values.insert((MACHINE_GAUGE, labels), gauge.value);
+    }
 }
 
 fn progress(plan: &Plan) -> [(&'static str, f64); 3] {
@@ -179,4 +218,31 @@ fn progress(plan: &Plan) -> [(&'static str, f64); 3] {
         (MISSING, missing.count() as f64),
         (UNCOPIED, uncopied.sum()),
     ]
+}
+
+#[test]
+fn a_shard_exports_its_load_and_the_programs_gauges() {
+    use mosaik_peers::util::report;
+
+    let gauge = report!(super::GaugeReport {
+        name: "debt".to_owned(),
+        value: -2.0
+    });
+    let machine = report!(MachineReport {
+        name: "bank".to_owned(),
+        shard: 3,
+        timers: 7,
+        gauges: vec![gauge]
+    });
+    let (mut values, network) = (Values::new(), Label::new("network", "net"));
+    add_machine(&mut values, &network, &machine);
+    let mut labels = vec![
+        network,
+        Label::new("machine", "bank"),
+        Label::new("shard", "3"),
+    ];
+    assert_eq!(values.get(&(TIMERS, labels.clone())), Some(&7.0));
+    assert_eq!(values.get(&(MACHINE_BYTES, labels.clone())), None);
+    labels.push(Label::new("name", "debt"));
+    assert_eq!(values.get(&(MACHINE_GAUGE, labels)), Some(&-2.0));
 }

@@ -4,6 +4,7 @@ use {
     super::{
         GroupReport, MemberReport, Problem, Report, Subject,
         problems::{error, list, warning},
+        shards,
     },
     crate::control::{GroupOverview, MemberOverview},
     core::time::Duration,
@@ -30,8 +31,8 @@ pub(super) fn report(groups: &Groups, discovery: &Discovery, report: &mut Report
     let local = discovery.links().local_id();
     let (mut joined, mut notes) = (groups.overview(), None);
     joined.sort_by_key(|group| *group.id());
-    for group in joined {
-        let overview = GroupOverview::joined(&group, &local);
+    for group in &joined {
+        let overview = GroupOverview::joined(group, &local);
         let status = group.shared.status.lock().clone();
         let kind = group.config.kind();
         let subject = group.config.subject();
@@ -47,7 +48,7 @@ pub(super) fn report(groups: &Groups, discovery: &Discovery, report: &mut Report
         {
             describe(&mut described);
         }
-        super::topics::report(&group, described, report);
+        super::topics::report(group, described, report);
         // The node's role has its own advice on missing keepers and on groups that do not form.
         let is_kept = group.shared.kept.is_some();
         let worst = diagnose(&overview, &subject, &status);
@@ -55,7 +56,7 @@ pub(super) fn report(groups: &Groups, discovery: &Discovery, report: &mut Report
             !group.shared.is_keeper() || problem.kind != problem_kind::MISSING_VOTER
         });
         if worst.as_ref().is_none_or(|problem| !problem.is_error) {
-            report.problems.extend(failing_writes(&group, &subject));
+            report.problems.extend(failing_writes(group, &subject));
         }
         report.problems.extend(worst);
         report.problems.extend_from_slice(&status.problems);
@@ -74,9 +75,10 @@ pub(super) fn report(groups: &Groups, discovery: &Discovery, report: &mut Report
             )
         }));
         if is_forming(&status) && !is_kept {
-            forming(&group, discovery, &subject, report);
+            forming(group, discovery, &subject, report);
         }
     }
+    shards::merge_problems(&joined, &mut report.problems);
     report.groups.sort_by_key(|group| group.group.id);
 }
 
@@ -147,16 +149,14 @@ pub(super) fn diagnose(
     let voters = group.voters().count();
     if let Some(why) = &group.halted {
         let remedy = "Remove the cause, which the node's log names, and restart the node.";
-        // Leave out the messages of panics and decoding errors, which come from the program and may
-        // quote its data.
-        let detail = match &status.halted {
-            Some(Halted::Panicked { index, .. }) => {
-                format!("the state machine panicked at command {index}")
-            }
-            Some(Halted::Undecodable { index, .. }) => format!("command {index} cannot be decoded"),
-            _ => why.clone(),
-        };
-        return Some(error(problem_kind::HALTED_GROUP, subject, detail, remedy));
+        let halted = status.halted.as_ref();
+        let detail = halted.map_or_else(|| why.clone(), Halted::summary);
+        return Some(report!(Problem {
+            panic_message: halted
+                .and_then(Halted::panic_message)
+                .map_or_default(str::to_owned),
+            ..error(problem_kind::HALTED_GROUP, subject, detail, remedy)
+        }));
     }
     if let Some(peer) = &status.refused_by {
         let detail = format!("{} accepts none of this node's tickets", node(peer).short());

@@ -6,6 +6,7 @@ mod local;
 mod problems;
 pub(super) mod remote;
 mod report;
+mod shards;
 mod stopped;
 mod topics;
 
@@ -15,9 +16,10 @@ pub(super) use report::report;
 pub use {
     local::{LocalNode, local_nodes},
     mosaik_peers::util::inspection::report::{
-        CallerReport, ConsumerGroupReport, ConsumerReport, FlowReport, GroupReport, HandlerReport,
-        LocksReport, MachineReport, MemberReport, PeerReport, Problem, ProducerReport, QueueReport,
-        RefusalReport, Report, Subject, TicketReport, TopicReport, WaitReport,
+        CallerReport, ConsumerGroupReport, ConsumerReport, FlowReport, GaugeReport, GroupReport,
+        HandlerReport, LocksReport, MachineReport, MemberReport, PeerReport, Problem,
+        ProducerReport, QueueReport, RefusalReport, Report, Subject, TicketReport, TopicReport,
+        WaitReport,
     },
     remote::Remote,
     stopped::{StoppedDirectory, stopped_directories},

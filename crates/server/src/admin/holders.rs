@@ -34,17 +34,22 @@ impl Admin {
                 self.collections.measure_object(object, description).await
             }
             Details::Machine(MachineDescription { shard, .. }) => {
-                let Some(version) = self.keeper.machine_version(&object.id).await else {
+                let Some(mut machine) = self.keeper.machine_report(&object.id).await else {
                     if self.keeper.exists(&object.id) {
                         return Err(Error::Unavailable("the machine is not running".to_owned()));
                     }
                     object.state = ObjectState::Unused;
                     return Ok(());
                 };
+                let version = machine.active;
                 object.type_name = match shard.count {
                     1 => format!("version {version}"),
                     _ => format!("version {version}, {shard}"),
                 };
+                // The gauges are the program's data, and the right to list does not cover that.
+                machine.gauges.clear();
+                object.bytes = machine.bytes;
+                object.machine = Some(machine);
                 Ok(())
             }
         }

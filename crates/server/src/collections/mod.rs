@@ -321,7 +321,7 @@ impl CollectionHost for CollectionServer {
                 // time.
                 let is_missing = state.origins.contains_key(id) && !self.groups.has_joined(id);
                 return Some(Vec::from_iter(
-                    is_missing.then(|| refusals::unopened_machine(&machine.name)),
+                    is_missing.then(|| self.keeper.unopened_machine(&machine)),
                 ));
             }
             let (is_topic, group) = (description.starts_with(TOPIC_PREFIX), state.group_of(id));

@@ -14,11 +14,17 @@ use {
     },
     mosaik_peers::util::{
         FunctionId, GroupId,
-        inspection::{node, problem_kind, report::GroupReport},
+        inspection::{
+            node, problem_kind,
+            report::{GroupReport, MachineReport},
+        },
     },
     mosaik_primitives::ShortFmtExt,
     mosaik_state::cluster::{MachineDescription, Shard, registry::name_of},
 };
+
+const SHARDS_REMEDY: &str =
+    "The number of shards cannot change, so start the previous build again.";
 
 /// Returns `None` unless the program has opened the group as a machine.
 pub(super) fn description(group: &Overview) -> Option<&[u8]> {
@@ -33,10 +39,10 @@ fn shard(description: &[u8]) -> Option<Shard> {
 }
 
 /// Returns `None` before the machine has started, or has been converted from a plain group.
-fn active_version(group: &Overview) -> Option<u32> {
+fn started(group: &Overview) -> Option<MachineReport> {
     let mut report = GroupReport::default();
     group.shared.describe.get()?(&mut report);
-    Some(report.machine?.active).filter(|version| *version > 0)
+    report.machine.filter(|machine| machine.active > 0)
 }
 
 impl Keeper {
@@ -75,7 +81,7 @@ impl Keeper {
                     "the servers have this machine with `shards: {}`, so no empty shard is created",
                     other.count
                 ),
-                "The number of shards cannot change, so start the previous build again.",
+                SHARDS_REMEDY,
             )),
             Some((other, _)) => Err(Refusal::rejected(
                 format!(
@@ -117,7 +123,7 @@ impl Keeper {
             return Ok(());
         }
         let is_due = if self.exists(&id) {
-            active_version(group).is_some()
+            started(group).is_some()
         } else {
             self.is_blank(group) && self.check_machine_name(group).is_ok()
         };
@@ -134,18 +140,36 @@ impl Keeper {
         listed.is_some_and(|first| first.count == count) && state.origins.contains_key(id)
     }
 
-    /// Returns a machine's active version, or `None` unless this node's member is up to date.
-    pub async fn machine_version(&self, id: &GroupId) -> Option<u32> {
+    /// Describes a machine's shard, or returns `None` unless this node's member is up to date.
+    pub async fn machine_report(&self, id: &GroupId) -> Option<MachineReport> {
         let group = self.kept_group(id)?;
-        let is_online = group.shared.is_online();
+        let is_online = group.shared.is_online() && !group.shared.is_stuck();
         let is_current = is_online && group.catch_up().await;
-        let is_sound = group
-            .shared
-            .status
-            .lock()
-            .problem(problem_kind::DIVERGED_REPLICA)
-            .is_none();
-        active_version(&group).filter(|_| is_current && is_sound)
+        let is_sound = [problem_kind::DIVERGED_REPLICA, problem_kind::PAUSED_SHARD]
+            .iter()
+            .all(|kind| group.shared.status.lock().problem(kind).is_none());
+        started(&group).filter(|_| is_current && is_sound)
+    }
+
+    /// Explains why the program has not opened a shard that the registry lists.
+    pub fn unopened_machine(&self, listed: &MachineDescription) -> Refusal {
+        let groups = self.node.groups.overview_with_dormant(&Scope::All);
+        let opened = groups
+            .iter()
+            .filter_map(|group| group.config.shard.as_ref());
+        let mut counts = opened
+            .filter(|own| *own.name == *listed.name)
+            .map(|own| own.shard.count);
+        match counts.find(|count| *count != listed.shard.count) {
+            Some(count) => Refusal::unavailable(
+                format!(
+                    "the servers have the machine {:?} with `shards: {}`, but this server's program has `shards: {count}`",
+                    listed.name, listed.shard.count
+                ),
+                SHARDS_REMEDY,
+            ),
+            None => crate::cluster::refusals::unopened_machine(&listed.name),
+        }
     }
 
     /// Names the running servers whose programs have the group open, if there are any. A dormant

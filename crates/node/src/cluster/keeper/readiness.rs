@@ -6,7 +6,7 @@ mod tests;
 use {
     super::Keeper,
     core::{convert::Infallible, sync::atomic::Ordering::Relaxed, time::Duration},
-    mosaik_groups::{Overview, sweep::Sweep},
+    mosaik_groups::{Halted, Overview, sweep::Sweep},
     mosaik_peers::util::{
         GroupId,
         inspection::{node, problem_kind, unix_millis},
@@ -27,7 +27,7 @@ const ELECTION_GRACE: Duration = Duration::from_secs(10);
 const START_CHECKS: u32 = 10;
 /// The errors that leave a server ready. A client or any other node can cause them on all servers
 /// at once, and a restart does not help.
-const IGNORED_FOR_READINESS: [&str; 16] = [
+const IGNORED_FOR_READINESS: [&str; 17] = [
     problem_kind::MISPLACED_DATA,
     problem_kind::LOST_COMMANDS,
     problem_kind::INCOMPATIBLE_COMMANDS,
@@ -44,6 +44,7 @@ const IGNORED_FOR_READINESS: [&str; 16] = [
     problem_kind::MERGED_FORK,
     problem_kind::SECOND_CLUSTER,
     problem_kind::RESTORED_GRANTS,
+    problem_kind::RESTORED_MACHINE,
 ];
 
 impl Keeper {
@@ -101,7 +102,7 @@ impl Keeper {
                 .filter(|halted| halted.needs_restart());
             let failed = status.problem(problem_kind::FAILED_DISK);
             let why = halted
-                .map(ToString::to_string)
+                .map(Halted::summary)
                 .or_else(|| Some(failed?.detail.clone()));
             Some(vec![why?])
         });
@@ -233,7 +234,7 @@ impl Keeper {
                 .lock()
                 .halted
                 .as_ref()
-                .map(ToString::to_string);
+                .map(Halted::summary);
             let why = halted
                 .or_else(|| group.shared.blocked.borrow().namesake())
                 .or_else(|| Some(self.check_machine_name(group).err()?.to_string()))
@@ -269,7 +270,7 @@ impl Keeper {
             .filter(|problem| problem.is_error && !IGNORED_FOR_READINESS.contains(&&*problem.kind));
         let stopped = status
             .halted
-            .map(|halted| halted.to_string())
+            .map(|halted| halted.summary())
             .or(status.stall.map(|stall| stall.to_string()));
         let has_topics = group.shared.topics.get().is_some();
         let place = |name: &str| match group.shared.shared_log() {

@@ -33,6 +33,8 @@ struct Surveyed {
     halt: Option<String>,
     is_broken: bool,
     is_full: bool,
+    /// Whether the program's state machine is stuck, or has paused at a panic.
+    is_blocked: bool,
     has_recovery: bool,
     /// Set for a group that only some servers hold. Its size is added when it is asked for.
     holding: Option<Holding>,
@@ -187,6 +189,7 @@ impl Survey {
         self.any(|group| {
             group.is_broken
                 || group.is_full
+                || group.is_blocked
                 || group.facts.lacks_items && group.holding.is_none()
                 || group.halt.is_some()
         })
@@ -305,13 +308,14 @@ impl Keeper {
                 || matches!(status.halted, Some(Halted::Storage(_))),
             is_full: has(problem_kind::NO_ROOM_FOR_ITEMS)
                 || stall.is_some_and(|stall| stall.needed_bytes.is_some()),
+            is_blocked: shared.is_stuck() || has(problem_kind::PAUSED_SHARD),
             has_recovery: shared.has_history() && self.check_recovered(group).is_ok(),
             ..Surveyed::default()
         };
         if let Some(halted) = status.halted.as_ref().filter(|_| shared.has_ended()) {
             let label = group.config.subject().label();
             return Surveyed {
-                halt: Some(format!("{label} has stopped: {halted}")),
+                halt: Some(format!("{label} has stopped: {}", halted.summary())),
                 facts: Facts::missing(),
                 ..surveyed
             };
