@@ -19,11 +19,13 @@ use {
     core::time::Duration,
     mosaik::{
         credentials::{Credentials, Holder},
+        inspect::MachineReport,
         keepers::{Cluster, Erasure, Error, Object, ObjectState, Selection, export_backup},
         primitives::ShortFmtExt,
     },
     serde_json::json,
     std::{
+        collections::BTreeMap,
         io::{self, Write},
         path::PathBuf,
         time::UNIX_EPOCH,
@@ -208,6 +210,47 @@ impl Filter {
     }
 }
 
+/// A row of the table of objects.
+type Row = [String; 11];
+
+/// Describes the load of a machine's shard.
+fn load(machine: &MachineReport) -> String {
+    let time = |micros: u64| units::millis(micros as f64 / 1e3);
+    format!(
+        "timers {}, backlog {}, skips {}, apply {}, query {}",
+        units::count(machine.timers),
+        units::count(machine.backlog()),
+        units::count(machine.skips),
+        time(machine.longest_apply_us),
+        time(machine.longest_query_us),
+    )
+}
+
+/// Merges the rows that come with the same machine's name into the first of them.
+fn merge_shards<'a>(rows: impl Iterator<Item = (Option<&'a str>, Row)>) -> Vec<Row> {
+    let (mut merged, mut machines) = (Vec::<Row>::new(), BTreeMap::new());
+    for (machine, row) in rows {
+        let known = machine.map(|name| machines.entry(name).or_insert((merged.len(), 0)));
+        let Some((first, count)) = known else {
+            merged.push(row);
+            continue;
+        };
+        *count += 1;
+        if *count == 1 {
+            merged.push(row);
+            continue;
+        }
+        let [_, _, type_name, .., id, servers, _] = &mut merged[*first];
+        *type_name = format!("{count} shards");
+        "-".clone_into(id);
+        if *servers != row[9] {
+            "-".clone_into(servers);
+        }
+    }
+    merged
+}
+
+/// Lists each object in a row, except that the unavailable shards of a machine share one.
 fn table(objects: &[Object]) -> Vec<String> {
     let or_dash = |text: Option<String>| {
         text.filter(|it| !it.is_empty())
@@ -217,12 +260,12 @@ fn table(objects: &[Object]) -> Vec<String> {
     let mut rows = vec![
         [
             "NAME", "KIND", "TYPE", "ENTRIES", "SIZE", "RULES", "LAST USE", "STATE", "ID",
-            "SERVERS",
+            "SERVERS", "LOAD",
         ]
         .map(str::to_owned),
     ];
-    rows.extend(objects.iter().map(|it| {
-        [
+    rows.extend(merge_shards(objects.iter().map(|it| {
+        let cells = [
             Some(it.name.clone()),
             Some(it.kind.clone()),
             Some(it.type_name.clone()),
@@ -238,12 +281,19 @@ fn table(objects: &[Object]) -> Vec<String> {
             Some(it.state.to_string()),
             Some(it.id.short().to_string()),
             Some(it.servers.join(", ") + if it.is_moving { " (moving)" } else { "" }),
-        ]
-        .map(or_dash)
-    }));
-    // While every server has everything, the last column is left out.
+            it.machine.as_ref().map(load),
+        ];
+        let is_merged = it.kind == "machine" && it.state == ObjectState::Unavailable;
+        (is_merged.then_some(&*it.name), cells.map(or_dash))
+    })));
+    if objects.iter().all(|object| object.machine.is_none()) {
+        for [.., load] in &mut rows {
+            load.clear();
+        }
+    }
+    // While every server has everything, the servers are left out.
     if objects.iter().all(|object| object.servers.is_empty()) {
-        for [.., servers] in &mut rows {
+        for [.., servers, _] in &mut rows {
             servers.clear();
         }
     }
@@ -289,6 +339,7 @@ pub(crate) async fn list(args: ListArgs) -> Result<(), Failure> {
                         "entries": it.entries, "bytes": it.bytes, "rules": it.rules,
                         "last_used_ms": it.last_used_ms, "state": it.state.to_string(),
                         "servers": it.servers, "is_moving": it.is_moving,
+                        "machine": it.machine,
                     })
                 });
                 let (cluster, objects) = (listing.cluster.to_string(), objects.collect::<Vec<_>>());
@@ -420,4 +471,13 @@ pub(crate) async fn import(args: TransferArgs) -> Result<(), Failure> {
             Ok(())
         })
         .await
+}
+
+#[test]
+fn the_unavailable_shards_of_a_machine_share_a_row() {
+    let rows = [Some("bank"), None, Some("shop"), Some("bank"), None];
+    let rows = rows.map(|machine| (machine, Row::default().map(|_| "own".to_owned())));
+    let merged = merge_shards(rows.into_iter());
+    let types: Vec<_> = merged.iter().map(|[_, _, name, ..]| name).collect();
+    assert_eq!(types, ["2 shards", "own", "own", "own"]);
 }

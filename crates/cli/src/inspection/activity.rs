@@ -7,7 +7,7 @@ use {
     },
     mosaik::{
         Digest,
-        inspect::{FlowReport, GroupReport, HandlerReport, Report, Subject},
+        inspect::{FlowReport, GroupReport, HandlerReport, MachineReport, Report, Subject},
     },
     std::collections::{BTreeMap, BTreeSet, HashMap},
 };
@@ -300,7 +300,7 @@ pub(super) fn groups(pairs: &[Pair<'_>], roster: &Roster) -> Vec<Group> {
             .max_by_key(|it| rank(it));
         let kinds = parts.iter().map(|part| &part.now[0].kind);
         let machines = parts.iter().filter_map(|it| it.now[0].machine.as_ref());
-        let version = machines.map(|it| it.active).max();
+        let version = machines.clone().map(|it| it.active).max();
         Some(Group {
             name: roster.subject(&view.group),
             id: view.group.id.to_string(),
@@ -310,6 +310,7 @@ pub(super) fn groups(pairs: &[Pair<'_>], roster: &Roster) -> Vec<Group> {
                 None => clean_name(kinds.max_by_key(|kind| kind.len())?),
             },
             version: version.filter(|it| *it > 0),
+            machine: view.machine.clone().map(|own| load(own, machines)),
             leader: view.leader.as_ref().map(|leader| roster.node(leader)),
             voters: members.iter().filter(|it| it.standing == "voter").count(),
             can_lose: view.can_lose.filter(|_| view.leader.is_some()),
@@ -345,6 +346,22 @@ pub(super) fn groups(pairs: &[Pair<'_>], roster: &Roster) -> Vec<Group> {
     }
     groups.sort_by(|a, b| (&a.network, &a.name).cmp(&(&b.network, &b.name)));
     groups
+}
+
+/// Returns one member's view of a shard, with the longest times of all `members`.
+fn load<'r>(
+    mut view: MachineReport,
+    members: impl Iterator<Item = &'r MachineReport>,
+) -> MachineReport {
+    for member in members {
+        view.longest_apply_us = view.longest_apply_us.max(member.longest_apply_us);
+        view.longest_query_us = view.longest_query_us.max(member.longest_query_us);
+    }
+    let gauges = view.gauges.iter_mut().map(|gauge| &mut gauge.name);
+    for name in gauges.chain([&mut view.name]) {
+        *name = clean_name(name);
+    }
+    view
 }
 
 fn versions(own: &GroupReport) -> Option<Versions> {

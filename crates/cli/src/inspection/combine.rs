@@ -188,6 +188,11 @@ fn problems(reports: &[&Report], roster: &Roster) -> Vec<Problem> {
         let is_only_slow = [problem_kind::LOST_MAJORITY, problem_kind::MISSING_VOTER]
             .contains(&&*worst.kind)
             && worst.peers.iter().all(|peer| roster.is_unresponsive(peer));
+        let telling = telling.unwrap_or(worst);
+        let detail = match &*telling.panic_message {
+            "" => telling.detail.clone(),
+            message => format!("{}. The panic says: {message}", telling.detail),
+        };
         Problem {
             severity: if worst.is_error {
                 Severity::Error
@@ -197,7 +202,7 @@ fn problems(reports: &[&Report], roster: &Roster) -> Vec<Problem> {
             kind: clean_name(&worst.kind),
             subject: roster.subject(&worst.subject),
             nodes,
-            detail: roster.text(&telling.unwrap_or(worst).detail),
+            detail: roster.text(&detail),
             remedy: roster.text(if is_only_slow {
                 STILL_RUNNING
             } else {

@@ -5,7 +5,7 @@
 //! node has answered twice. Every list has a stable order, so that rows do not jump between frames.
 
 use {
-    mosaik::inspect::{QueueReport, TopicReport},
+    mosaik::inspect::{MachineReport, QueueReport, TopicReport},
     serde::Serialize,
 };
 
@@ -219,6 +219,9 @@ pub(crate) struct Group {
     /// A machine's active version, once it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) version: Option<u32>,
+    /// The size and load of a machine's shard. The times are the longest among its members.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) machine: Option<MachineReport>,
     pub(crate) leader: Option<String>,
     pub(crate) voters: usize,
     /// How many more voters may fail. `None` without a leader.

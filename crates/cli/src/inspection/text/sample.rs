@@ -119,6 +119,7 @@ pub(crate) fn overview(count: usize) -> Overview {
             network: "plant".into(),
             kind: "map".into(),
             version: None,
+            machine: None,
             leader: None,
             voters: 3,
             can_lose: None,

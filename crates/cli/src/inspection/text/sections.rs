@@ -11,7 +11,7 @@ use {
     },
     core::time::Duration,
     mosaik::{
-        inspect::{ConsumerGroupReport, QueueReport, TopicReport},
+        inspect::{ConsumerGroupReport, MachineReport, QueueReport, TopicReport},
         topics::{JobState, Progress},
     },
     ratatui::{
@@ -232,6 +232,21 @@ fn groups(overview: &Overview) -> Table {
         .number("LAG", |g| units::count(g.lag))
         .number("COMMITTED", |g| units::count(g.committed))
         .text("ID", |g| format!("{:.10}", g.id))
+        .number("SIZE", |g| {
+            of_machine(g, |m| {
+                known(m.bytes, |size| units::bytes(size as f64)).into()
+            })
+        })
+        .number("TIMERS", |g| {
+            of_machine(g, |m| units::count(m.timers).into())
+        })
+        .number("BACKLOG", |g| {
+            of_machine(g, |m| units::count(m.backlog()).into())
+        })
+        .number("SKIPS", |g| of_machine(g, |m| faults(m.skips)))
+        .number("APPLY", |g| of_machine(g, |m| micros(m.longest_apply_us)))
+        .number("QUERY", |g| of_machine(g, |m| micros(m.longest_query_us)))
+        .prose("GAUGES", |g| of_machine(g, gauges))
         .detail("CLAIMED", |g| {
             of_queue(g, |q| units::count(q.claimed).into())
         })
@@ -256,6 +271,21 @@ fn upgrade(group: &Group) -> Option<String> {
 /// Returns an empty cell for other groups, so that the column is omitted if there is no queue.
 fn of_queue(group: &Group, cell: impl Fn(&QueueReport) -> Span<'static>) -> Span<'static> {
     group.queue.as_ref().map_or_default(cell)
+}
+
+/// Like [`of_queue`], for the shards of machines.
+fn of_machine(group: &Group, cell: impl Fn(&MachineReport) -> Span<'static>) -> Span<'static> {
+    group.machine.as_ref().map_or_default(cell)
+}
+
+fn micros(time: u64) -> Span<'static> {
+    units::millis(time as f64 / 1e3).into()
+}
+
+fn gauges(machine: &MachineReport) -> Span<'static> {
+    let gauges = machine.gauges.iter();
+    let gauges = gauges.map(|gauge| format!("{} {}", gauge.name, gauge.value));
+    gauges.collect::<Vec<_>>().join(", ").into()
 }
 
 /// Returns a row for each consumer group, and for each topic without one.

@@ -24,7 +24,7 @@ const ROWS = 20;
  * @param {View} view
  */
 export function tableSections(view) {
-  const activity = [streams, functions, groups, topics, queues, locks];
+  const activity = [streams, functions, groups, machines, topics, queues, locks];
   const all = [plans, servers, ...activity, nodes, tickets, refusals, waits];
   // A network can have thousands of flows and links, so they are listed for one node at a time.
   if (view.selected !== null) all.push(flows, links);
@@ -228,6 +228,29 @@ function groups(view) {
       ],
       ["Lag", (group) => count(group.lag), "number"],
       ["Failed writes", (group) => count(group.failed_writes), "number"],
+    ],
+  });
+}
+
+/** @param {View} view */
+function machines(view) {
+  const rows = view.overview.groups.flatMap(({ machine, ...row }) =>
+    machine ? [{ ...row, ...machine, name: row.name }] : [],
+  );
+  return table(view, {
+    title: "Machines",
+    rows,
+    key: (row) => `${row.network} ${row.id}`,
+    nodes: (row) => row.members.map(({ node }) => node),
+    columns: [
+      ["Shard", (row) => subject(view, row, row.id.slice(0, 10))],
+      ["Bytes", (row) => scaled(row.bytes), "number"],
+      ["Timers", (row) => count(row.timers), "number"],
+      ["Backlog", (row) => count(row.unconfirmed_commands + row.unstored_outputs), "number"],
+      ["Skips", (row) => count(row.skips), "number"],
+      ["Longest apply", (row) => duration(row.longest_apply_us / 1000), "number"],
+      ["Longest query", (row) => duration(row.longest_query_us / 1000), "number"],
+      ["Gauges", (row) => row.gauges.map(({ name, value }) => `${name} ${value}`).join(", ")],
     ],
   });
 }

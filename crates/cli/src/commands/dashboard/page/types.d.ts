@@ -116,6 +116,7 @@ export interface Group {
   network: string;
   kind: string;
   version?: number;
+  machine?: Machine;
   leader: string | null;
   voters: number;
   can_lose: number | null;
@@ -130,6 +131,18 @@ export interface Group {
   access: string;
   /** The command that lists unfinished work, by consumer group. A queue's has an empty name. */
   pending: Record<string, string>;
+}
+
+/** The fields of `MachineReport` that the page shows. */
+export interface Machine {
+  bytes: number | null;
+  timers: number;
+  unconfirmed_commands: number;
+  unstored_outputs: number;
+  skips: number;
+  longest_apply_us: number;
+  longest_query_us: number;
+  gauges: { name: string; value: number | null }[];
 }
 
 /** The fields of `TopicReport` that the page shows. */
