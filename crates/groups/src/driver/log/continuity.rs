@@ -26,29 +26,28 @@ use {
     std::{path::PathBuf, sync::Arc},
 };
 
-/// How long a stall lasts before it is logged. With a short election timeout, the core also reports
-/// one while members are only starting, and the log's advice to recover would then do harm.
+/// How long the stall of a machine, or of a group under servers, lasts before it is logged. The core
+/// also reports one while busy members are only starting, and advice to recover would then do harm.
 const STALL_LOG_DELAY: Duration = Duration::from_secs(10);
 
 /// Decides when a stall is logged. The status shows a stall at once.
 #[derive(Debug, Default)]
 pub(crate) struct StallWarning {
-    /// When the current stall began.
-    since: Option<Instant>,
+    /// When the current stall has lasted long enough.
+    due: Option<Instant>,
     /// Whether the stall has changed since it was last logged.
     has_changed: bool,
 }
 
 impl StallWarning {
-    /// Notes that a stall has begun, changed or ended.
-    fn note(&mut self, is_stalled: bool, now: Instant) {
-        self.since = is_stalled.then(|| self.since.unwrap_or(now));
+    /// Notes that a stall has begun, changed or ended. A new stall is logged at `due`.
+    fn note(&mut self, is_stalled: bool, due: Instant) {
+        self.due = is_stalled.then(|| self.due.unwrap_or(due));
         self.has_changed = is_stalled;
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        let since = self.since.filter(|_| self.has_changed)?;
-        Some(since + STALL_LOG_DELAY)
+        self.due.filter(|_| self.has_changed)
     }
 
     /// Returns whether to log the stall now.
@@ -141,9 +140,10 @@ impl Member {
     }
 
     fn report_stall(&mut self, io: &Io) {
-        self.log
-            .stall_warning
-            .note(self.log.stall.is_some(), io.now);
+        // Other groups must say within 10 s of losing their majority that they cannot continue.
+        let is_delayed = self.shared.kept.is_some() || self.config.shard.is_some();
+        let due = io.now + STALL_LOG_DELAY * u32::from(is_delayed);
+        self.log.stall_warning.note(self.log.stall.is_some(), due);
         self.log_stall(io);
         self.publish_stall(io);
     }
@@ -313,7 +313,7 @@ fn a_stall_is_logged_once_it_has_lasted_ten_seconds_and_then_at_each_change() {
     ] {
         let now = Instant::ZERO + Duration::from_secs(second);
         if let Some(is_stalled) = is_stalled {
-            warning.note(is_stalled, now);
+            warning.note(is_stalled, now + STALL_LOG_DELAY);
         }
         assert_eq!(warning.take_due(now), is_logged, "{second}");
     }
