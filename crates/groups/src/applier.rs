@@ -153,6 +153,11 @@ impl<M: StateMachine> Applier<M> {
         self
     }
 
+    /// Has the watchdog time a call of a frozen copy, until the returned guard is dropped.
+    pub(super) fn watch_copy(&self) -> impl Send + use<M> {
+        self.calls.as_ref().map(|calls| calls.begin_on_copy())
+    }
+
     fn push(&self, work: Work<M>) {
         let mut queue = self.queue.lock();
         if queue.closed {

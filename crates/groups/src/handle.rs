@@ -447,6 +447,13 @@ impl<M: StateMachine> Group<M> {
             .get_or_init(|| Box::new(can_discard));
     }
 
+    /// Reports the state machine as stuck if the returned guard lives too long. For a call of a
+    /// frozen copy, which the group's own task does not see.
+    #[doc(hidden)]
+    pub fn watch_copy(&self) -> impl Send + use<M> {
+        self.0.applier.watch_copy()
+    }
+
     /// Lets `describe` add to the group's part of this node's reports.
     pub fn describe_with(&self, describe: impl Fn(&mut GroupReport) + Send + Sync + 'static) {
         self.0.shared.describe.get_or_init(|| Box::new(describe));

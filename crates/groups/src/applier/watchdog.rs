@@ -70,13 +70,15 @@ impl Watchdog {
     }
 }
 
-/// The calls of one group's state machine.
+/// Calls of one group's state machine that run one after another.
 pub(crate) struct Calls {
     watchdog: Arc<Watchdog>,
     slot: Slot,
     inbox: Arc<Inbox>,
     shared: Arc<Shared>,
     config: Arc<GroupConfig>,
+    /// Whether the calls go to a frozen copy, which runs no commands.
+    is_copy: bool,
     current: Mutex<Current>,
 }
 
@@ -88,6 +90,7 @@ struct Current {
     position: u64,
     /// Whether the group is among the watchdog's active ones.
     is_watched: bool,
+    is_stuck: bool,
 }
 
 /// A running call, which ends when this guard is dropped.
@@ -106,8 +109,23 @@ impl Calls {
             inbox: Arc::clone(inbox),
             shared: Arc::clone(shared),
             config: Arc::clone(config),
+            is_copy: false,
             current: Mutex::default(),
         })
+    }
+
+    /// Begins a call of a frozen copy, which runs beside the group's own calls.
+    pub(super) fn begin_on_copy(&self) -> Call {
+        let calls = Arc::new(Self {
+            watchdog: Arc::clone(&self.watchdog),
+            slot: self.slot,
+            inbox: Arc::clone(&self.inbox),
+            shared: Arc::clone(&self.shared),
+            config: Arc::clone(&self.config),
+            is_copy: true,
+            current: Mutex::default(),
+        });
+        calls.begin()
     }
 
     pub(super) fn begin(self: &Arc<Self>) -> Call {
@@ -125,7 +143,7 @@ impl Calls {
     /// runs on the runtime's threads.
     pub(super) fn patience(&self) -> Option<Duration> {
         self.config.shard.as_ref()?;
-        Some(if self.shared.is_stuck() {
+        Some(if self.current.lock().is_stuck {
             Duration::ZERO
         } else {
             self.watchdog.timeout
@@ -141,28 +159,31 @@ impl Calls {
         };
         // A machine applies many commands in one call. Time each command separately, so that the
         // problem never advises skipping a command that has only just begun.
-        let shard = self.config.shard.as_ref();
+        let shard = self.config.shard.as_ref().filter(|_| !self.is_copy);
         let position = shard.map_or(0, |shard| shard.running.load(Ordering::Relaxed));
         if core::mem::replace(&mut current.position, position) != position {
             checks = 0;
         }
         current.checks = Some(checks.saturating_add(1));
-        self.set_stuck(checks >= CHECKS, position);
+        self.set_stuck(&mut current, checks >= CHECKS, position);
         true
     }
 
-    /// Raises or withdraws the problem. The caller holds the lock on `current`.
-    fn set_stuck(&self, is_stuck: bool, position: u64) {
-        if self.shared.is_stuck() == is_stuck {
+    /// Raises the problem, or withdraws it once no call of the group is stuck.
+    fn set_stuck(&self, current: &mut Current, is_stuck: bool, position: u64) {
+        if core::mem::replace(&mut current.is_stuck, is_stuck) == is_stuck {
             return;
         }
-        if is_stuck {
-            self.shared.raise(self.problem(position));
-        } else {
+        let mut count = self.shared.stuck_calls.lock();
+        *count = if is_stuck { *count + 1 } else { *count - 1 };
+        if *count == 0 {
             self.shared.withdraw(problem_kind::STUCK_STATE_MACHINE);
             self.shared.note_change();
+        } else if !self.is_copy || is_stuck && *count == 1 {
+            // A copy's call never replaces the problem of a command, which has the position.
+            self.shared.raise(self.problem(position));
         }
-        self.shared.is_stuck.store(is_stuck, Ordering::Relaxed);
+        self.shared.is_stuck.store(*count > 0, Ordering::Relaxed);
         self.inbox.act(self.slot, Action::ReviewFitness);
     }
 
@@ -193,6 +214,6 @@ impl Drop for Call {
     fn drop(&mut self) {
         let mut current = self.0.current.lock();
         current.checks = None;
-        self.0.set_stuck(false, 0);
+        self.0.set_stuck(&mut current, false, 0);
     }
 }

@@ -183,7 +183,9 @@ pub struct Shared {
     pub origin: Mutex<Option<crate::founding::directories::Origin>>,
     /// Whether a majority of the voters has another state than this member.
     pub(crate) is_outvoted: core::sync::atomic::AtomicBool,
-    /// Whether a call of the state machine has run for too long, and has not returned.
+    /// The number of the state machine's calls that have run for too long, and have not returned.
+    pub(crate) stuck_calls: Mutex<u32>,
+    /// Whether there are such calls. Can be read while `status` is locked.
     pub(crate) is_stuck: core::sync::atomic::AtomicBool,
     /// Set if the group is a machine's shard.
     pub(crate) shard: Option<(MachineShard, Arc<Logged>)>,
@@ -218,6 +220,7 @@ impl Shared {
             writes: FailedWrites::default(),
             origin: Mutex::default(),
             is_outvoted: false.into(),
+            stuck_calls: Mutex::new(0),
             is_stuck: false.into(),
             shard: None,
             merged_at: Mutex::default(),

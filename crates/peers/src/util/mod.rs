@@ -57,7 +57,7 @@ pub use {
     meter::{label, meter},
     mosaik_primitives::backoff::Backoff,
     quota::{Permit, Quota},
-    threads::{Blocking, blocking, spawn_blocking},
+    threads::{Blocking, blocking, spawn_blocking, spawn_detached},
     timeouts::{BlockingCalls, sleep_until_some, warn_while_slow},
     unlogged::Unlogged,
     untyped::{anything, reading_of, undeclared, warn_if_doubtful, warn_of_doubtful_keys},

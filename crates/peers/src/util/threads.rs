@@ -5,19 +5,12 @@ use {
         any::Any,
         cell::Cell,
         marker::PhantomData,
-        panic::AssertUnwindSafe,
         pin::Pin,
         task::{Context, Poll},
     },
-    std::{
-        io,
-        panic::{catch_unwind, resume_unwind},
-        sync::mpsc,
-        thread,
-    },
+    std::{io, panic::resume_unwind, sync::LazyLock, thread},
     tokio::{
-        runtime::Handle,
-        sync::oneshot,
+        runtime::{Builder, Handle, Runtime},
         task::{JoinError, JoinHandle},
     },
 };
@@ -46,25 +39,38 @@ pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
 
 #[inline(never)]
 fn spawn_erased(work: Box<dyn FnOnce() -> Erased + Send>) -> JoinHandle<Erased> {
-    if !IS_DETACHED.get() {
-        return tokio::task::spawn_blocking(work);
+    if IS_DETACHED.get() {
+        spawn_in_detached_pool(work)
+    } else {
+        tokio::task::spawn_blocking(work)
     }
-    // Send the work once the thread exists, so that the pool can take the work otherwise.
-    let (give, take) = mpsc::sync_channel::<Box<dyn FnOnce() -> Erased + Send>>(1);
-    let (done, end) = oneshot::channel();
-    let started = detach("mosaik-blocking", Handle::current(), move |_| {
-        if let Ok(work) = take.recv() {
-            // The receiver is gone if the runtime has shut down.
-            drop(done.send(catch_unwind(AssertUnwindSafe(work))));
-        }
+}
+
+/// Like [`spawn_blocking`], for work that may never end. Neither the runtime nor the process waits
+/// for the work.
+pub fn spawn_detached<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
+    Blocking(
+        spawn_in_detached_pool(Box::new(|| Box::new(work()))),
+        PhantomData,
+    )
+}
+
+fn spawn_in_detached_pool(work: Box<dyn FnOnce() -> Erased + Send>) -> JoinHandle<Erased> {
+    /// Only this runtime's pool is used. A static is never dropped, so nothing joins the threads.
+    static POOL: LazyLock<Runtime> = LazyLock::new(|| {
+        let mut builder = Builder::new_current_thread();
+        builder
+            .thread_name("mosaik-blocking")
+            .thread_stack_size(STACK_BYTES);
+        builder
+            .build()
+            .expect("a runtime without I/O needs no resources")
     });
-    if started.is_err() {
-        return tokio::task::spawn_blocking(work);
-    }
-    give.send(work).expect("the thread waits for its work");
-    tokio::spawn(async move {
-        let result = end.await.expect("the thread catches panics");
-        result.unwrap_or_else(|panic| resume_unwind(panic))
+    let runtime = Handle::current();
+    POOL.spawn_blocking(move || {
+        IS_DETACHED.set(true);
+        let _context = runtime.enter();
+        work()
     })
 }
 
