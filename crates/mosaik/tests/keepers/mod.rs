@@ -9,6 +9,7 @@ mod cuts;
 mod drops;
 mod embedded;
 mod exports;
+mod health;
 mod kinds;
 mod levels;
 mod lost_work;

@@ -2,6 +2,7 @@
 
 use {
     super::{
+        load::{Call, Load},
         penalty::Penalty,
         predecessor::{self, MARKER, Predecessor},
     },
@@ -31,6 +32,8 @@ pub(super) enum ReplicaQuery {
     Nothing,
     /// Has the name of the service that asks.
     Query(Encoded, Option<String>),
+    /// Passes the machine's gauges to its [`Load`].
+    Gauges,
     Outputs(u64),
     /// Asks for the messages to a shard, after the one that it has received.
     Pending(u32, Link),
@@ -82,10 +85,16 @@ pub(super) struct Published {
     /// Wakes the task that exchanges messages, for each of the machine's shards.
     pub(super) exchanges: Arc<[Notify]>,
     pub(super) shard: u32,
+    /// `None` for a frozen copy.
+    pub(super) load: Option<Arc<Load>>,
     pub(super) penalty: Penalty,
 }
 
 impl Published {
+    fn measure(&self, call: Call) -> Option<impl Sized + use<>> {
+        Some(self.load.as_ref()?.measure(call))
+    }
+
     /// Wakes the shards that may have something to exchange with this one after a change.
     fn wake_exchanges(&self, before: &Status, after: &Status) {
         let general = |status: &Status| {
@@ -166,6 +175,7 @@ impl Adapter {
         command: &Bytes,
         context: &dyn ApplyContext,
     ) -> Result<Option<Reply>, Halted> {
+        let _stopwatch = self.published.measure(Call::Apply);
         let place = Place {
             term: context.committed().term().as_u64(),
             time_ms: unix_ms(context.committed_time()),
@@ -245,10 +255,20 @@ impl StateMachine for Adapter {
             // Propose nothing before the conversion. Earlier builds are still members, and could
             // not decode an entry.
             ReplicaQuery::Duties(..) if self.predecessor.is_some() => Ok(ReplicaAnswer::Nothing),
-            ReplicaQuery::Query(query, sender) => match replica.freeze_for_queries(query.types) {
-                Ok(Some(copy)) => Ok(ReplicaAnswer::Frozen(copy)),
-                _ => (replica.query(&query, sender.as_deref())).map(ReplicaAnswer::Answer),
-            },
+            ReplicaQuery::Query(query, sender) => {
+                if let Ok(Some(copy)) = replica.freeze_for_queries(query.types) {
+                    Ok(ReplicaAnswer::Frozen(copy))
+                } else {
+                    let _stopwatch = self.published.measure(Call::Query);
+                    (replica.query(&query, sender.as_deref())).map(ReplicaAnswer::Answer)
+                }
+            }
+            ReplicaQuery::Gauges => {
+                if let Some(load) = &self.published.load {
+                    load.set_gauges(replica.gauges());
+                }
+                Ok(ReplicaAnswer::Nothing)
+            }
             ReplicaQuery::Outputs(count) => replica.outputs(count).map(ReplicaAnswer::Page),
             ReplicaQuery::Pending(to, received) => {
                 replica.pending(to, received).map(ReplicaAnswer::Pending)

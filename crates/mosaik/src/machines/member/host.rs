@@ -3,6 +3,7 @@
 use {
     super::{
         adapter::{Adapter, Local, ReplicaAnswer, ReplicaQuery},
+        load::{Call, Load},
         penalty::Penalty,
     },
     crate::machines::{Error, Types, raw::Raw},
@@ -13,7 +14,7 @@ use {
     mosaik_machines::{Boxed, Encoded, Entry, Page, Reply, Shard, Status},
     mosaik_peers::util::{
         inspection::{node, report::Problem},
-        report, spawn_blocking,
+        report, spawn_detached,
     },
     mosaik_primitives::Digest,
     std::sync::Arc,
@@ -36,6 +37,7 @@ pub(super) struct Host {
     /// Whether the program has given this member a task for the leader.
     pub(super) has_tasks: watch::Sender<bool>,
     pub(super) penalty: Penalty,
+    pub(super) load: Arc<Load>,
 }
 
 impl Host {
@@ -86,6 +88,9 @@ impl Host {
             let why = "the server's copy is from before a recovery, its cluster is disputed, or its registry has no leader";
             return Err(self.unavailable(&why));
         }
+        if shared.is_stuck() {
+            return Err(self.unavailable(&"a call of the machine has not returned"));
+        }
         if !shared.is_online() {
             return Err(self.unavailable(&"the member has no leader"));
         }
@@ -107,7 +112,12 @@ impl Host {
         let (asked, host) = (self.group.query(Local(question), consistency), self.clone());
         Box::pin(asked.map(move |asked| match asked {
             Ok(at) => at.result.0,
-            Err(error @ QueryError::Panicked(_)) => Err(Error::Invalid(error.to_string())),
+            // A panic's message may quote other clients' data, so only the log gets the message.
+            Err(QueryError::Panicked(message)) => {
+                tracing::error!(panic = &*message, "a machine's query has panicked");
+                Err(Error::Invalid("the query has panicked".to_owned()))
+            }
+            Err(QueryError::Halted(_, why)) => Err(host.unavailable(&why.summary())),
             Err(error) => Err(host.unavailable(&error)),
         }))
     }
@@ -157,8 +167,13 @@ impl Host {
             _ => unreachable!("a query gets an answer"),
         };
         let permit = QUERY_THREADS.acquire().await;
-        let answered = spawn_blocking(move || {
-            let _permit = permit;
+        let guards = (
+            permit,
+            self.group.watch_copy(),
+            self.load.measure(Call::Query),
+        );
+        let answered = spawn_detached(move || {
+            let _guards = guards;
             copy.query(&bytes, sender.as_deref())
         });
         answered.await.map_err(|_| Error::Closed)?.map(Some)

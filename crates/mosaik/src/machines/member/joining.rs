@@ -4,10 +4,11 @@ use {
     super::{
         adapter::{Adapter, Published},
         host::Host,
+        load::Load,
         predecessor::{self, MARKER},
     },
     crate::machines::{Config, Error, Types},
-    mosaik_groups::GroupBuilder,
+    mosaik_groups::{GroupBuilder, MachineShard},
     mosaik_machines::{Build, Replica, Shard},
     mosaik_node::Network,
     mosaik_peers::util::{
@@ -44,7 +45,17 @@ impl Joining<'_> {
         } = *self;
         let (discovery, keeper) = (network.discovery(), network.keeper());
         let timings = config.timings(group.consensus())?;
+        let part = MachineShard {
+            name: name.into(),
+            shard,
+            running: Arc::default(),
+        };
+        let (load, running) = (
+            Load::new(network.network_id(), &part),
+            Arc::clone(&part.running),
+        );
         let published = Published {
+            load: Some(Arc::clone(&load)),
             exchanges: Arc::clone(self.wakers),
             shard: shard.index,
             ..Published::default()
@@ -63,6 +74,7 @@ impl Joining<'_> {
         let adapter = move || {
             let replica = Replica::new(own.clone(), member, random_u64(), &label)
                 .of_shard(shard)
+                .with_running(Arc::clone(&running))
                 .skipping(skipped.clone())
                 .overruling(overruled);
             let predecessor = predecessor.as_ref().map(|make| (make(), own.types.clone()));
@@ -86,6 +98,7 @@ impl Joining<'_> {
         };
         let group = group
             .with_machine_description(description.encode())
+            .with_machine_shard(part)
             .with_name(&group_name)
             .with_timings(timings)
             .with_state_machine_fn(adapter)
@@ -97,6 +110,7 @@ impl Joining<'_> {
             return Err(Error::Unavailable(why.to_owned()));
         }
         let (shown, oldest, newest) = (status.clone(), build.oldest, build.types.version());
+        let measured = Arc::clone(&load);
         group.describe_with(move |report| {
             let status = shown.borrow();
             report.machine = Some(report!(MachineReport {
@@ -104,11 +118,7 @@ impl Joining<'_> {
                 oldest,
                 newest,
                 outputs: status.outputs,
-                unstored_outputs: if status.has_topic {
-                    status.held_outputs
-                } else {
-                    0
-                },
+                ..measured.report(&status)
             }));
         });
 
@@ -118,6 +128,7 @@ impl Joining<'_> {
             status,
             index,
             marker,
+            load,
             is_on_server: keeper.is_some(),
             has_tasks: watch::Sender::new(false),
             penalty,

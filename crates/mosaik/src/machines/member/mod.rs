@@ -7,15 +7,18 @@
 //! tasks; `exchange` reads other shards through `neighbours`. `leading` runs `export`, `exchange`
 //! and the program's tasks while this member leads. `joining` and `running` start all of these. A
 //! `predecessor` is the plain state machine that a group had before it became a machine.
+//! `health` reports a shard's problems, and `load` its size and its times.
 
 mod activation;
 mod adapter;
 mod duties;
 mod exchange;
 mod export;
+mod health;
 mod host;
 mod joining;
 mod leading;
+mod load;
 mod neighbours;
 mod penalty;
 mod predecessor;

@@ -4,10 +4,10 @@ use {
     super::{
         duties,
         exchange::{self, Exchange},
-        export,
+        export, health,
         host::Host,
         joining::Joining,
-        leading, predecessor,
+        leading, load, predecessor,
         service::Service,
         unsent::Unsent,
     },
@@ -114,6 +114,8 @@ impl Running {
             running.spawn(duties::compact(host.clone(), network.groups().clone()));
             running.spawn(duties::hand_over(host.clone()));
             running.spawn(duties::report_disputes(host.clone()));
+            running.spawn(health::report(host.clone()));
+            running.spawn(load::refresh_gauges(host.clone()));
             let exchange = Exchange {
                 host: host.clone(),
                 hosts: Arc::clone(&hosts),
