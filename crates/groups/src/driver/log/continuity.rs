@@ -12,14 +12,51 @@ use {
         stall::Stall,
         status::peer_id,
     },
+    core::time::Duration,
     mosaik_peers::{
         discovery::Obstacle,
-        util::{PeerId, inspection::unix_millis, texts},
+        util::{
+            PeerId,
+            inspection::{problem_kind, unix_millis},
+            texts,
+        },
     },
-    mosaik_primitives::Digest,
+    mosaik_primitives::{Digest, time::Instant},
     mosaik_protocol::consensus::{self, Input, Lineage},
     std::{path::PathBuf, sync::Arc},
 };
+
+/// How long the stall of a machine, or of a group under servers, lasts before it is logged. The core
+/// also reports one while busy members are only starting, and advice to recover would then do harm.
+const STALL_LOG_DELAY: Duration = Duration::from_secs(10);
+
+/// Decides when a stall is logged. The status shows a stall at once.
+#[derive(Debug, Default)]
+pub(crate) struct StallWarning {
+    /// When the current stall has lasted long enough.
+    due: Option<Instant>,
+    /// Whether the stall has changed since it was last logged.
+    has_changed: bool,
+}
+
+impl StallWarning {
+    /// Notes that a stall has begun, changed or ended. A new stall is logged at `due`.
+    fn note(&mut self, is_stalled: bool, due: Instant) {
+        self.due = is_stalled.then(|| self.due.unwrap_or(due));
+        self.has_changed = is_stalled;
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.due.filter(|_| self.has_changed)
+    }
+
+    /// Returns whether to log the stall now.
+    fn take_due(&mut self, now: Instant) -> bool {
+        let is_due = self.deadline().is_some_and(|deadline| deadline <= now);
+        self.has_changed &= !is_due;
+        is_due
+    }
+}
 
 /// Returns why credentials or releases separate running members from this node, with the remedy. A
 /// recovery would then fork the group.
@@ -99,10 +136,22 @@ impl Member {
         if current.is_some() && current != self.shared.status.lock().stall {
             self.report_stall(io);
         }
+        self.log_stall(io);
     }
 
     fn report_stall(&mut self, io: &Io) {
-        let group = *self.config.group_id();
+        // Other groups must say within 10 s of losing their majority that they cannot continue.
+        let is_delayed = self.shared.kept.is_some() || self.config.shard.is_some();
+        let due = io.now + STALL_LOG_DELAY * u32::from(is_delayed);
+        self.log.stall_warning.note(self.log.stall.is_some(), due);
+        self.log_stall(io);
+        self.publish_stall(io);
+    }
+
+    fn log_stall(&mut self, io: &Io) {
+        if !self.log.stall_warning.take_due(io.now) {
+            return;
+        }
         // A guest that has not joined its zone yet has its own log message for the wait.
         let is_joining = io
             .warden
@@ -111,10 +160,11 @@ impl Member {
         if let Some(stall) = self
             .stall_to_report()
             .filter(|_| self.log.low_space.is_none() && !is_joining)
+            && self.shared.should_log(problem_kind::STALLED_GROUP, "")
         {
-            tracing::warn!(target: "mosaik::groups::stall", ?group, "{stall}");
+            let (group, machine) = (self.config.group_id(), self.shared.machine_name());
+            tracing::warn!(target: "mosaik::groups::stall", ?group, machine, "{stall}");
         }
-        self.publish_stall(io);
     }
 
     /// Returns whether the servers deny this client access. Their voters then only seem to be
@@ -244,4 +294,28 @@ impl Member {
             }
         }
     }
+}
+
+#[test]
+fn a_stall_is_logged_once_it_has_lasted_ten_seconds_and_then_at_each_change() {
+    let mut warning = StallWarning::default();
+    // Each row has the second, what the core reports then, and whether the stall is logged.
+    for (second, is_stalled, is_logged) in [
+        (0, Some(true), false),
+        (2, Some(false), false),
+        (10, None, false),
+        (20, Some(true), false),
+        (25, Some(true), false),
+        (29, None, false),
+        (30, None, true),
+        (31, None, false),
+        (32, Some(true), true),
+    ] {
+        let now = Instant::ZERO + Duration::from_secs(second);
+        if let Some(is_stalled) = is_stalled {
+            warning.note(is_stalled, now + STALL_LOG_DELAY);
+        }
+        assert_eq!(warning.take_due(now), is_logged, "{second}");
+    }
+    assert_eq!(warning.deadline(), None);
 }
