@@ -260,9 +260,15 @@ impl Grants {
         };
         // Otherwise, `ledger*` would let a service fill `ledger.outputs` before that machine starts.
         let needs_name = target.machine_forged_by(need).is_some();
+        // A grant on a machine's outputs covers the topics of all its shards.
+        let of_all_shards = target
+            .outputs_of_all_shards()
+            .filter(|_| !needs_name)
+            .and_then(|outputs| patterns.get_key_value(outputs));
         target
             .covering(patterns)
             .filter(|(pattern, _)| !needs_name || !pattern.ends_with('*'))
+            .chain(of_all_shards)
             .flat_map(|(_, rights)| rights)
             .any(|(right, group)| {
                 sufficient.contains(right) && (*right != Right::Work || target.is_in_group(group))

@@ -160,15 +160,27 @@ impl Target {
         }
     }
 
+    fn topic_name(&self) -> Option<&str> {
+        (self.kind == Kind::Topic && self.id.is_empty()).then_some(&self.name)
+    }
+
+    /// Returns the topic's name, if a request with this need could add items to a topic.
+    pub fn topic_written_by(&self, need: Need) -> Option<&str> {
+        self.topic_name()
+            .filter(|_| matches!(need, Need::Write | Need::Grow))
+    }
+
+    /// Returns `NAME.outputs` for a shard's topic `NAME.outputs.INDEX`.
+    pub(super) fn outputs_of_all_shards(&self) -> Option<&str> {
+        let (outputs, index) = self.topic_name()?.rsplit_once('.')?;
+        (outputs.ends_with(".outputs") && index.parse::<u32>().is_ok()).then_some(outputs)
+    }
+
     /// Returns the machine whose outputs a request with this need could forge. That machine need not exist.
     pub fn machine_forged_by(&self, need: Need) -> Option<&str> {
-        let is_topic = self.kind == Kind::Topic && self.id.is_empty();
-        if !is_topic || !matches!(need, Need::Write | Need::Grow) {
-            return None;
-        }
-        let (machine, shard) = self.name.rsplit_once(".outputs")?;
-        let is_shard = |index: &str| index.parse::<u32>().is_ok();
-        (shard.is_empty() || shard.strip_prefix('.').is_some_and(is_shard)).then_some(machine)
+        let topic = self.topic_written_by(need)?;
+        let outputs = self.outputs_of_all_shards().unwrap_or(topic);
+        outputs.strip_suffix(".outputs")
     }
 
     /// A machine's rights are those of a map.

@@ -265,3 +265,24 @@ fn opening_collections_takes_no_slot_of_a_prefix_and_evicts_only_its_own() {
     });
     assert_eq!((kept, state.descriptions.len()), ([true, true, false], 17));
 }
+
+#[test]
+fn a_grant_on_a_machines_outputs_covers_the_topics_of_its_shards() {
+    let mut grants = Grants::default();
+    let grant = Grant::new("wallet", Right::Manage, "bank.outputs");
+    grants.apply(Change::Grant(vec![grant]), 1, 0).unwrap();
+    for (target, need, is_allowed) in [
+        (Target::topic("bank.outputs"), Need::Read, true),
+        (Target::topic("bank.outputs.0"), Need::Read, true),
+        (Target::topic("bank.outputs.15"), Need::Work, true),
+        (Target::topic("bank.outputs.15.dead"), Need::Manage, true),
+        (Target::topic("bank.outputs.15"), Need::Write, false),
+        (Target::topic("bank.outputs.old"), Need::Read, false),
+        (Target::topic("bank.outputs.1.2"), Need::Read, false),
+        (Target::topic("bank.payouts"), Need::Read, false),
+        (Target::machine("bank.outputs.1"), Need::Read, false),
+    ] {
+        let verdict = grants.allows("wallet", need, &target);
+        assert_eq!(verdict, is_allowed, "{need:?} on {target:?}");
+    }
+}
