@@ -53,6 +53,9 @@ pub struct Object {
     /// Whether the object is still on its way to those servers.
     #[serde(default)]
     pub is_moving: bool,
+    /// The names of a machine's named outputs. Each has the topic `NAME.OUTPUT`.
+    #[serde(default)]
+    pub outputs: Vec<String>,
 }
 
 /// The rest of an object's description.
@@ -180,6 +183,10 @@ impl Object {
             typed_rules: Vec::new(),
             servers: Vec::new(),
             is_moving: false,
+            outputs: match &details {
+                Details::Machine(machine) => machine.outputs.clone(),
+                Details::Topic | Details::Collection(_) => Vec::new(),
+            },
         };
         Ok((object, details))
     }

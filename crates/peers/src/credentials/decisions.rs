@@ -143,10 +143,25 @@ impl Access {
             .map_or_default(|state| read(&state.borrow().grants))
     }
 
-    fn has_machine(&self, name: &str) -> bool {
-        let key = Digest::hash(name.as_bytes()).derive(MachineDescription::KIND);
-        let registry = self.ledger.registry.get();
-        registry.is_some_and(|state| state.borrow().directory.named(&key).next().is_some())
+    /// Returns the listed machine whose outputs a request with this need would forge.
+    fn forged_machine<'a>(&self, need: Need, target: &'a Target) -> Option<&'a str> {
+        let (machine, output) = if let Some(machine) = target.machine_forged_by(need) {
+            (machine, None)
+        } else {
+            let (machine, output) = target.topic_written_by(need)?.rsplit_once('.')?;
+            (machine, Some(output))
+        };
+        let key = Digest::hash(machine.as_bytes()).derive(MachineDescription::KIND);
+        let state = self.ledger.registry.get()?.borrow();
+        let has_output = |shard, output: &str| {
+            let described = state.descriptions.get(&shard);
+            let described = described.and_then(|bytes| MachineDescription::decode(bytes));
+            described.is_some_and(|shard| shard.outputs.iter().any(|name| name == output))
+        };
+        let mut shards = state.directory.named(&key);
+        shards
+            .any(|(shard, _)| output.is_none_or(|output| has_output(shard, output)))
+            .then_some(machine)
     }
 
     pub fn version(&self) -> Version {
@@ -258,9 +273,7 @@ impl Access {
         let Holder::Service(service) = &presented.certificate.holder else {
             return Ok(());
         };
-        if let Some(machine) = target.machine_forged_by(need)
-            && self.has_machine(machine)
-        {
+        if let Some(machine) = self.forged_machine(need, target) {
             return Err(Refused::denied(
                 format_args!(
                     "{:?} has the outputs of the machine {machine:?}, which only servers publish",

@@ -15,7 +15,7 @@ use {
     mosaik_collections::wire::MAX_BATCH,
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_state::cluster::{
-        MachineDescription, Shard,
+        MachineDescription,
         grants::Need,
         registry::{Command, State},
     },
@@ -35,13 +35,13 @@ impl Admin {
             .take(MAX_BATCH)
             .filter_map(|target| self.target(*target).ok())
             .collect();
-        let Some((first, details)) = objects.first().cloned() else {
+        let Some((first, _)) = objects.first().cloned() else {
             // Still wait for absent servers, because the first attempt may have ended before it
             // did.
             self.keeper.outlast_absent_servers(&BTreeSet::new()).await;
             return Ok(());
         };
-        let topics = self.topics_of(&first, &details);
+        let topics = self.topics_of(&first, &objects);
         objects.retain(|(object, _)| topics.iter().all(|(topic, _)| topic.id != object.id));
         for (object, _) in objects.iter().chain(&topics) {
             granting::permit_on(&self.keeper, &asker.peer, Need::Manage, &object.id).await?;
@@ -120,15 +120,17 @@ impl Admin {
     }
 
     /// Returns a topic's dead letters or a machine's outputs, which the next object of that name
-    /// must not inherit.
-    fn topics_of(&self, owner: &Object, details: &Details) -> Vec<(Object, Details)> {
-        let names = match details {
-            Details::Topic => vec![owner.name.clone()],
-            Details::Machine(machine) => Shard::all(machine.shard.count)
-                .map(|shard| MachineDescription::topic_of(&owner.name, shard))
-                .collect(),
-            Details::Collection(_) => return Vec::new(),
-        };
+    /// must not inherit. Shards differ in their named outputs while a build that adds one rolls out.
+    fn topics_of(&self, owner: &Object, objects: &[(Object, Details)]) -> Vec<(Object, Details)> {
+        let mut names = BTreeSet::new();
+        for (object, details) in objects {
+            match details {
+                _ if object.kind != owner.kind || object.name != owner.name => {}
+                Details::Topic => names.extend([owner.name.clone()]),
+                Details::Machine(machine) => names.extend(machine.topics()),
+                Details::Collection(_) => return Vec::new(),
+            }
+        }
         described_ids(&self.keeper)
             .into_iter()
             .filter(|id| *id != owner.id)

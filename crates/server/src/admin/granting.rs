@@ -3,6 +3,7 @@
 
 use {
     super::{Error, Grants, Limit, answers::unknown, wire::Request},
+    bytes::Bytes,
     core::fmt,
     mosaik_node::cluster::{Keeper, Refusal},
     mosaik_peers::{
@@ -15,6 +16,7 @@ use {
         grants::{Amount, Change, Kind, Need, Target},
         registry::{Command, TOPIC_PREFIX, name_of},
     },
+    mosaik_topics::state::Import,
     std::sync::Arc,
 };
 
@@ -118,16 +120,21 @@ pub(super) async fn permit(
         Request::Check(head) | Request::Begin(head) => {
             let target = Target::described(&head.id, &head.description);
             keeper.permit(peer, Need::Manage, &target).await?;
-            // An import would forge a machine's outputs.
-            if target.machine_forged_by(Need::Write).is_some() {
-                keeper.permit(peer, Need::Write, &target).await?;
-            }
+            // The right to manage includes writing, except to a machine's outputs.
+            keeper.permit(peer, Need::Write, &target).await?;
             check_quota(keeper, &target, 0)?;
         }
         Request::Import((id, _), commands) => {
             permit_on(keeper, peer, Need::Manage, id).await?;
+            let target = keeper.target(id);
+            // A machine that starts later would continue such a topic as its own.
+            let has_writers =
+                |step: &Bytes| matches!(postcard::from_bytes(step), Ok(Import::Writers(_)));
+            if target.kind == Kind::Topic && commands.iter().any(has_writers) {
+                keeper.permit(peer, Need::Administer, &target).await?;
+            }
             let bytes = commands.iter().map(|command| command.len() as u64).sum();
-            check_quota(keeper, &keeper.target(id), bytes)?;
+            check_quota(keeper, &target, bytes)?;
         }
     }
     Ok(())

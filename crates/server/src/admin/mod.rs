@@ -224,8 +224,17 @@ impl Cluster {
     ) -> Result<Vec<Object>, Error> {
         let all = Selection::from(name).with_kind(MachineDescription::KIND);
         if self.listed(&all).await?.objects.len() == machines.len() {
-            for shard in Shard::all(machines.len() as u32) {
-                let topic = Selection::named([MachineDescription::topic_of(name, shard)]);
+            let named: BTreeSet<_> = machines
+                .iter()
+                .flat_map(|shard| &shard.outputs)
+                .map(|output| MachineDescription::named_topic(name, output))
+                .collect();
+            let topics: Vec<_> = Shard::all(machines.len() as u32)
+                .map(|shard| MachineDescription::topic_of(name, shard))
+                .chain(named)
+                .collect();
+            for topic in topics {
+                let topic = Selection::named([topic]);
                 match self.listed(&topic.with_kind("topic")).await {
                     Err(Error::NotFound(_)) => {}
                     listing => machines.extend(listing?.objects),

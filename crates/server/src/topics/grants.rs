@@ -39,6 +39,7 @@ pub(super) fn need(topic: &str, request: &Request) -> (Need, Target) {
             | Operation::Buried(..) => (Need::Manage, None),
             Operation::Create { .. }
             | Operation::Found { .. }
+            | Operation::Feed(..)
             | Operation::KeepIds
             | Operation::Claim(..)
             | Operation::Lease(..)

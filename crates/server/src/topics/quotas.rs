@@ -76,7 +76,7 @@ impl Replica {
                     "they have reached --max-bytes or the prefix's limit, and create no consumer group".to_owned(),
                 ))
             }
-            Operation::Append(..) | Operation::Outputs(..) if self.is_full() && operation.has_delays() => Err(Error::DiskFull(
+            Operation::Append(..) | Operation::Outputs(..) | Operation::Feed(..) if self.is_full() && operation.has_delays() => Err(Error::DiskFull(
                 "they have reached --max-bytes or the prefix's limit, and delay no further item".to_owned(),
             )),
             Operation::Publish(_) | Operation::Append(..) if self.outgrows_ids(operation) => Err(Error::DiskFull(

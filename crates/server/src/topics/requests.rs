@@ -24,6 +24,7 @@ fn is_well_formed(operation: &Operation, topic: &str) -> bool {
         Operation::Outputs(drafts, _) => {
             drafts.len() <= 3 * MAX_ITEM_BYTES && topic.contains(".outputs") && root(topic) == topic
         }
+        Operation::Feed(drafts, _) => drafts.len() <= 3 * MAX_ITEM_BYTES && root(topic) == topic,
         Operation::Cancel(ids) => ids.len() <= MAX_BATCH,
         Operation::Settle(_, settlements) => settlements.len() <= MAX_BATCH,
         Operation::SettleOnce(_, settlements) => settlements.len() <= MAX_BATCH,

@@ -16,9 +16,12 @@ pub struct MachineDescription {
     pub name: String,
     /// The signatures of the validators that clients must satisfy.
     pub tickets: Vec<Digest>,
-    /// Follows the other fields, unless the machine has no shards.
+    /// Follows the other fields, unless the machine has neither shards nor named outputs.
     #[serde(skip)]
     pub shard: Shard,
+    /// The names of the named outputs. They come last, if there are any.
+    #[serde(skip)]
+    pub outputs: Vec<String>,
 }
 
 impl MachineDescription {
@@ -26,18 +29,24 @@ impl MachineDescription {
 
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = postcard::to_extend(self, PREFIX.to_vec());
-        if self.shard != Shard::default() {
+        if self.shard != Shard::default() || !self.outputs.is_empty() {
             bytes = bytes.and_then(|bytes| postcard::to_extend(&self.shard, bytes));
+        }
+        if !self.outputs.is_empty() {
+            bytes = bytes.and_then(|bytes| postcard::to_extend(&self.outputs, bytes));
         }
         bytes.expect("text and bytes can be encoded")
     }
 
     /// Returns `None` for the description of a topic or a collection.
     pub fn decode(description: &[u8]) -> Option<Self> {
-        let (mut machine, rest): (Self, _) =
+        let (mut machine, mut rest): (Self, _) =
             postcard::take_from_bytes(description.strip_prefix(PREFIX)?).ok()?;
         if !rest.is_empty() {
-            machine.shard = postcard::from_bytes(rest).ok()?;
+            (machine.shard, rest) = postcard::take_from_bytes(rest).ok()?;
+        }
+        if !rest.is_empty() {
+            machine.outputs = postcard::from_bytes(rest).ok()?;
         }
         Some(machine)
     }
@@ -50,6 +59,19 @@ impl MachineDescription {
             Shard { index, .. } => format!("{machine}.outputs.{index}"),
         }
     }
+
+    /// Returns the topic of a named output, which all shards share.
+    pub fn named_topic(machine: &str, output: &str) -> String {
+        format!("{machine}.{output}")
+    }
+
+    /// Returns the topics of all shards' outputs, and then those of the named outputs.
+    pub fn topics(&self) -> impl Iterator<Item = String> {
+        let named = self.outputs.iter();
+        Shard::all(self.shard.count)
+            .map(|shard| Self::topic_of(&self.name, shard))
+            .chain(named.map(|output| Self::named_topic(&self.name, output)))
+    }
 }
 
 #[test]
@@ -60,6 +82,7 @@ fn the_format_is_pinned_and_the_name_is_independent_of_the_rules() {
             name: "l2".to_owned(),
             tickets: vec![Digest::from_bytes([7; 32]); rules],
             shard: Shard::default(),
+            outputs: Vec::new(),
         };
         machine.encode()
     });
@@ -86,6 +109,11 @@ fn the_format_is_pinned_and_the_name_is_independent_of_the_rules() {
         (decoded.encode(), name_of(&sharded)),
         (sharded, name_of(&open))
     );
+    let named = [&guarded[..], &[0, 1], b"\x01\x07payouts"].concat();
+    let decoded = MachineDescription::decode(&named).unwrap();
+    assert!(decoded.topics().eq(["l2.outputs", "l2.payouts"]));
+    assert_eq!(name_of(&named), name_of(&open));
+    assert_eq!(decoded.encode(), named);
     assert_eq!(
         Target::described(&Digest::zero(), &guarded),
         Target::machine("l2")

@@ -2,7 +2,7 @@
 //! variants only at the end, and propose a new one only from the feature level that introduces it.
 
 use {
-    super::{Filter, MAX_HEADER_BYTES, Refusal, Resolution, Rules, Scan, Settings},
+    super::{Filter, Link, MAX_HEADER_BYTES, Refusal, Resolution, Rules, Scan, Settings, Span},
     crate::{
         collections::{Declared, Raw, Schema},
         work::{Due, MAX_ERROR_BYTES},
@@ -131,6 +131,13 @@ pub enum Operation {
         #[serde(deserialize_with = "sharing::deserialize")] Bytes,
         Whole,
     ),
+    /// Like `Append`, for the named outputs of one of a machine's shards. The batch is stored whole,
+    /// and only if it follows that writer's last link. The first one makes the topic the machine's,
+    /// unless the topic has other items.
+    Feed(
+        #[serde(deserialize_with = "sharing::deserialize")] Bytes,
+        Span,
+    ),
 }
 
 /// Asks for all of a batch to be stored, or none of it.
@@ -158,13 +165,15 @@ impl Operation {
             | Self::CountExactly
             | Self::LeaseOnce(..)
             | Self::SettleOnce(..)
-            | Self::Outputs(..) => false,
+            | Self::Outputs(..)
+            | Self::Feed(..) => false,
             _ => true,
         }
     }
 
     pub fn has_delays(&self) -> bool {
-        let (Self::Append(drafts, _) | Self::Outputs(drafts, _)) = self else {
+        let (Self::Append(drafts, _) | Self::Outputs(drafts, _) | Self::Feed(drafts, _)) = self
+        else {
             return false;
         };
         Draft::decode_all(drafts, true).is_ok_and(|all| all.iter().any(|draft| draft.1.is_some()))
@@ -178,7 +187,10 @@ impl Operation {
             .iter()
             .map(|(draft, _)| draft.record(0, 0).size() as u64);
         Ok(
-            if matches!(self, Self::Append(_, Some(_)) | Self::Outputs(..)) {
+            if matches!(
+                self,
+                Self::Append(_, Some(_)) | Self::Outputs(..) | Self::Feed(..)
+            ) {
                 sizes.sum()
             } else {
                 sizes.max().unwrap_or(0)
@@ -190,7 +202,9 @@ impl Operation {
     pub(super) fn drafts(&self) -> Result<Vec<(Draft<'_>, Option<Due>)>, Refusal> {
         match self {
             Self::Publish(drafts) => Draft::decode_all(drafts, false),
-            Self::Append(drafts, _) | Self::Outputs(drafts, _) => Draft::decode_all(drafts, true),
+            Self::Append(drafts, _) | Self::Outputs(drafts, _) | Self::Feed(drafts, _) => {
+                Draft::decode_all(drafts, true)
+            }
             _ => Ok(Vec::new()),
         }
     }
@@ -198,9 +212,10 @@ impl Operation {
     /// Returns the encoded items that the operation publishes.
     pub const fn encoded_drafts(&self) -> Option<&Bytes> {
         match self {
-            Self::Publish(drafts) | Self::Append(drafts, _) | Self::Outputs(drafts, _) => {
-                Some(drafts)
-            }
+            Self::Publish(drafts)
+            | Self::Append(drafts, _)
+            | Self::Outputs(drafts, _)
+            | Self::Feed(drafts, _) => Some(drafts),
             _ => None,
         }
     }
@@ -220,6 +235,7 @@ impl Operation {
             Self::Publish(_)
                 | Self::Append(..)
                 | Self::Outputs(..)
+                | Self::Feed(..)
                 | Self::Resolve(Resolution {
                     records: Some(_),
                     ..
@@ -253,6 +269,8 @@ pub enum Outcome {
     /// Like `Published`, but the items with these indices differ from the ones whose ids they have.
     /// They were not stored, and the runs have the offsets of those earlier items.
     PublishedExcept(Vec<u32>, Vec<(u64, u32)>, Option<Refusal>),
+    /// The batch does not follow its writer's last link, which is this one.
+    OtherLink(Link),
 }
 
 /// A declared item type.

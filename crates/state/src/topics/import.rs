@@ -11,8 +11,12 @@ use {
         letters::{MAX_CLOSED_EARLY, MAX_REMEMBERED_GROUPS},
         shelves::Shelf,
         snapshot::encode,
+        writers::Writers,
     },
-    crate::ids::{BUDGET_BYTES, Key, Value},
+    crate::{
+        cluster::MAX_SHARDS,
+        ids::{BUDGET_BYTES, Key, Value},
+    },
     bytes::Bytes,
     mosaik_storage::segments::{Record, verify},
     serde::{Deserialize, Serialize},
@@ -68,6 +72,8 @@ pub enum Import {
     Ids(Vec<(Key, Packed, u64)>),
     /// The checksums of delayed items.
     Checksums(Vec<Original>),
+    /// The last link of each shard that feeds the topic.
+    Writers(Writers),
 }
 
 /// Returns the answer to an operation on a topic that is being imported.
@@ -170,7 +176,8 @@ impl State {
             .chain(self.export_kept())
             .chain(groups);
         let last = Vec::from_iter(last).into_iter().chain(self.export_ids());
-        (first.collect(), last.chain([Import::Open]))
+        let writers = self.is_fed().then(|| Import::Writers(self.writers.clone()));
+        (first.collect(), last.chain(writers).chain([Import::Open]))
     }
 
     pub fn apply_entry(&mut self, entry: Entry, now: u64, out: &mut Vec<Appended>) -> Outcome {
@@ -283,6 +290,10 @@ impl State {
                 self.spared_from = spared_from;
             }
             Import::Ids(ids) => self.import_ids(ids)?,
+            Import::Writers(writers) => {
+                require(self.keeps_ids() && writers.keys().all(|writer| *writer < MAX_SHARDS))?;
+                self.writers = writers;
+            }
             Import::Checksums(delayed) => {
                 require(self.keeps_ids())?;
                 for original in delayed {

@@ -26,6 +26,7 @@ mod shelves;
 mod snapshot;
 #[cfg(test)]
 mod tests;
+mod writers;
 
 use {
     crate::{
@@ -46,6 +47,7 @@ use {
         collections::{BTreeMap, VecDeque},
         sync::Arc,
     },
+    writers::Writers,
 };
 pub use {
     command::{
@@ -65,6 +67,7 @@ pub use {
     settings::{Rules, Settings, WhenFull},
     shelves::SHELF_POSITIONS,
     snapshot::Frozen,
+    writers::{Link, Span},
 };
 
 const MAX_SEGMENT_BYTES: u64 = 4 << 20;
@@ -170,6 +173,10 @@ pub struct State {
     /// group.
     #[serde(skip)]
     spared_from: Option<u64>,
+    /// Empty unless a machine [feeds](Operation::Feed) the topic. The writers outlast the topic's
+    /// deletion, as its offsets do.
+    #[serde(skip)]
+    writers: Writers,
 }
 
 impl State {
@@ -198,6 +205,7 @@ impl State {
         (192 * windows
             + 96 * self.kept.len
             + 32 * closed
+            + 64 * self.writers.len()
             + self.line.cancelled.memory_bytes()
             + 80 * self.ids.latest.len()
             + 96 * self.lease_ids.latest.len()
@@ -287,6 +295,7 @@ impl State {
         out: &mut Vec<Appended>,
     ) -> Result<Outcome, Refusal> {
         let (version, now) = (self.version, self.now);
+        self.check_publisher(&operation)?;
         match operation {
             Operation::Create { .. } | Operation::Found { .. } if self.is_importing() => {
                 return Err(import::refusal(&operation));
@@ -334,6 +343,7 @@ impl State {
                 self.spared_from.take_if(|first| *first == self.end.offset);
                 return self.publish(&drafts, Source::Machine(whole), out);
             }
+            Operation::Feed(drafts, span) => return self.feed(&drafts, span, out),
             Operation::Cancel(ids) => return Ok(self.cancel(&ids)),
             Operation::Join(name, _) if self.groups.contains_key(&name) => {}
             Operation::Join(name, offset) | Operation::Reset(name, offset) => {
@@ -467,12 +477,14 @@ impl State {
     }
 
     fn delete(&mut self) {
+        // A machine's topic keeps its limits, so that no worker creates it again with others.
+        let limits = self.is_fed().then(|| self.settings.clone());
         *self = Self {
             version: self.version,
             now: self.now,
             settings: Settings {
                 rules: self.settings.rules.take(),
-                ..Settings::default()
+                ..limits.unwrap_or_default()
             },
             types_version: self.version,
             end: self.end,
@@ -484,6 +496,7 @@ impl State {
             },
             letters: core::mem::take(&mut self.letters),
             timed: self.keeps_ids().then(Box::default),
+            writers: core::mem::take(&mut self.writers),
             ..Self::default()
         };
     }

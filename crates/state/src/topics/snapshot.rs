@@ -3,7 +3,8 @@
 //! [`State::counts_exactly`], and a second one precedes the ids of leases.
 //!
 //! A state with timed ids starts with [`TIMED_IDS`], and is streamed in parts: all of the above,
-//! the retention with the delayed items' checksums, and the ids of items and of leases.
+//! the retention with the delayed items' checksums and any writers, and the ids of items and of
+//! leases.
 
 use {
     super::{
@@ -13,6 +14,7 @@ use {
         kept::{Items, checksums},
         known_ids::{Lease, Packed, Timed},
         shelves::Shelves,
+        writers::Writers,
     },
     crate::{
         ids::{Ids, Queue},
@@ -41,6 +43,7 @@ pub struct Frozen {
     head: Vec<u8>,
     kept: Vec<Items>,
     spared_from: Option<u64>,
+    writers: Writers,
     ids: Option<(Queue<Packed>, Queue<Lease>)>,
 }
 
@@ -58,7 +61,11 @@ impl Frozen {
         };
         out.write_all(&TIMED_IDS)?;
         parts::write(out, &self.without_ids())?;
-        parts::write_value(out, &(self.spared_from, checksums(self.kept())))?;
+        let mut retention = encode(&(self.spared_from, checksums(self.kept())));
+        if !self.writers.is_empty() {
+            retention.extend(encode(&self.writers));
+        }
+        parts::write(out, &retention)?;
         items.write(out)?;
         leases.write(out)
     }
@@ -99,6 +106,7 @@ impl State {
             head,
             kept: self.kept.chunks().cloned().collect(),
             spared_from: self.spared_from,
+            writers: self.writers.clone(),
             ids: timed.map(|ids| (ids.items.queue().clone(), ids.leases.queue().clone())),
         }
     }
@@ -128,8 +136,13 @@ impl State {
             return Err(parts::malformed("the saved topic lacks its ids"));
         }
         let mut state = Self::decode_without_ids(&parts::read(from)?).map_err(parts::malformed)?;
-        let delayed: Vec<Original>;
-        (state.spared_from, delayed) = parts::read_value(from)?;
+        let retention = parts::read(from)?;
+        let ((spared_from, delayed), writers): ((_, Vec<Original>), _) =
+            postcard::take_from_bytes(&retention).map_err(parts::malformed)?;
+        state.spared_from = spared_from;
+        if !writers.is_empty() {
+            state.writers = postcard::from_bytes(writers).map_err(parts::malformed)?;
+        }
         for original in delayed {
             let restored = state.kept.restore_checksum(original);
             restored.ok_or_else(|| parts::malformed("a saved checksum has no delayed item"))?;

@@ -2,6 +2,7 @@
 
 mod groups;
 mod safe_defaults;
+mod writers;
 
 use {
     super::*,

@@ -9,7 +9,7 @@ use {
     },
     crate::{
         Error,
-        state::{Annex, Draft, Note, Operation, Outcome, Type, Whole},
+        state::{Annex, Draft, Link, Note, Operation, Outcome, Span, Type, Whole},
         wire::{Answer, Attached, Request},
     },
     bytes::Bytes,
@@ -74,6 +74,8 @@ pub(super) enum Author {
     Program,
     /// See [`Operation::Outputs`].
     Machine,
+    /// See [`Operation::Feed`].
+    Shard(Span),
 }
 
 pub(super) enum Submission {
@@ -86,6 +88,8 @@ pub(super) enum Delivery {
     Item(Receipt),
     Batch(Vec<Receipt>),
     Cancelled(bool),
+    /// A shard's batch was not stored, because the topic has this last link of that shard.
+    OtherLink(Link),
 }
 
 impl Submission {
@@ -200,6 +204,7 @@ fn operation(submissions: &[Waiting], nested: Option<&Schema>) -> Result<Operati
         None => Operation::Append(drafts.into(), None),
         Some((whole, Author::Program)) => Operation::Append(drafts.into(), Some(whole)),
         Some((whole, Author::Machine)) => Operation::Outputs(drafts.into(), whole),
+        Some((_, Author::Shard(span))) => Operation::Feed(drafts.into(), span),
     })
 }
 
@@ -267,6 +272,7 @@ async fn send(
         let (reused, runs, refusal) = match outcome {
             Outcome::Published(runs, refusal) => (Vec::new(), runs, refusal),
             Outcome::PublishedExcept(reused, runs, refusal) => (reused, runs, refusal),
+            Outcome::OtherLink(link) => return Ok((vec![Ok(Delivery::OtherLink(link))], None)),
             Outcome::Undeclared if ours.is_undeclared() => {
                 return Err(Error::WrongType(
                     "the topic has been created anew".to_owned(),

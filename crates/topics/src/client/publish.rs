@@ -9,7 +9,7 @@ use {
     },
     crate::{
         Error, MAX_BATCH_BYTES, MAX_BATCH_ITEMS, MAX_HEADER_BYTES,
-        state::{Draft, Whole, decode_headers, encode_headers, hash},
+        state::{Draft, Link, Span, Whole, decode_headers, encode_headers, hash},
     },
     core::time::Duration,
     futures::{FutureExt, TryFutureExt, future::BoxFuture},
@@ -200,6 +200,24 @@ impl Batch {
     pub const fn of_machine(mut self) -> Self {
         self.author = Author::Machine;
         self
+    }
+
+    /// Sends the items as the named outputs of a machine's shard. If the batch does not follow that
+    /// shard's last link, nothing is stored, and the result is that link.
+    #[doc(hidden)]
+    pub fn feed(
+        self,
+        span: Span,
+    ) -> impl Future<Output = Result<Option<Link>, Error>> + Send + 'static {
+        let whole = Whole { expected_end: None };
+        let submission = self
+            .items
+            .map(|items| Submission::Batch(items, whole, Author::Shard(span)));
+        batches::submit(&self.queue, submission).map(|sent| match sent? {
+            Delivery::Batch(_) => Ok(None),
+            Delivery::OtherLink(link) => Ok(Some(link)),
+            _ => Err(unexpected()),
+        })
     }
 
     /// Sends the batch now, in order with the publisher's other items.

@@ -79,6 +79,7 @@ impl Joining<'_> {
                 .map(|validator| validator.signature())
                 .collect(),
             shard,
+            outputs: Vec::new(),
         };
         let group_name = match shard {
             Shard { count: 1, .. } => name.to_owned(),

@@ -55,6 +55,7 @@ fn description(sort: Sort, name: &str) -> Vec<u8> {
             name: name.to_owned(),
             tickets: Vec::new(),
             shard: Shard::default(),
+            outputs: Vec::new(),
         }
         .encode(),
         Sort::Topic => [TOPIC_PREFIX, name.as_bytes()].concat(),

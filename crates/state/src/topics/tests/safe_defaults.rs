@@ -11,7 +11,7 @@ fn found(declared: Settings) -> Operation {
     }
 }
 
-fn founded(declared: Settings) -> Topic {
+pub(super) fn founded(declared: Settings) -> Topic {
     let mut topic = Topic::default();
     assert_eq!(topic.run(found(declared)), Outcome::Done);
     topic
@@ -47,7 +47,7 @@ fn reused(offset: u64) -> Outcome {
     Outcome::PublishedExcept(vec![0], vec![(offset, 1)], None)
 }
 
-fn small() -> Settings {
+pub(super) fn small() -> Settings {
     Settings {
         max_bytes: Some(1 << 10),
         ..Settings::default()
@@ -56,7 +56,7 @@ fn small() -> Settings {
 
 impl Topic {
     /// Continues with an import of the topic, and with a snapshot of that as its twin.
-    fn transfer(&mut self) {
+    pub(super) fn transfer(&mut self) {
         let (head, tail) = self.state.export();
         let file =
             |file: Segment| self.state.export_file(file)(self.files[&file.id()].clone().into());
