@@ -279,13 +279,17 @@ macro_rules! machine {
 /// | `stream from_users` | the node's `Producer` | a new `Consumer` | those of [`stream!`](crate::stream) |
 /// | `collection read_only` | a reader | a writer | `config: fn(&Config) -> CollectionConfig` |
 /// | `collection read_write` | a writer | a writer | `config`, likewise |
+/// | `machine` | a client | a member | those of [`machine!`](crate::machine) |
 ///
-/// The methods for collections take the `&Network`, as every constructor of a collection does.
+/// The methods for collections and machines take the `&Network`, as their constructors do. For
+/// `machine bank = Accounts`, `Name::bank(&config)` also returns the machine's
+/// [name and settings](crate::deployments::DeployedMachine).
 ///
 /// The keys `users` and `operators` are functions `fn(&Config) -> Access` that say who may use the
 /// item and who may serve it. Both are open by default, and both are part of the deployment's id.
-/// They replace `require_ticket`. Every member of a collection must satisfy `users`, including the
-/// servers. `operators` restricts its writers, so a `read_write` collection does not have that key.
+/// They replace `require_ticket`. Every member of a collection or machine must satisfy `users`,
+/// including the servers. `operators` restricts a machine's members and a collection's writers, so
+/// a `read_write` collection does not have that key.
 #[macro_export]
 macro_rules! deployment {
     ($($input:tt)*) => {

@@ -1,4 +1,4 @@
-//! One function, stream or collection of a deployment's surface.
+//! One function, stream, collection or machine of a deployment's surface.
 //!
 //! ```text
 //! [/// doc]* kind [direction] name = what [, [side] key: value]* ;
@@ -33,6 +33,7 @@ enum Kind {
     FromUsers(Type),
     ReadOnly(Type),
     ReadWrite(Type),
+    Machine(Type),
 }
 
 pub(super) struct Item {
@@ -42,6 +43,8 @@ pub(super) struct Item {
     /// The keys whose values are functions of the configuration: `users`, `operators`, `config`.
     rules: Vec<(Ident, Expr)>,
     calls: Vec<Call>,
+    /// A machine's other keys, which `machine!` interprets.
+    settings: Vec<(Ident, Expr)>,
 }
 
 /// Parses everything from the kind to the type, and returns the item's name with its kind.
@@ -54,17 +57,18 @@ fn head(input: ParseStream<'_>) -> syn::Result<(Ident, Kind)> {
     };
     let name = input.parse()?;
     input.parse::<Token![=]>()?;
-    let expected = |what| Err(Error::new(word.span(), format!("expected {what}")));
+    let expected = |what: &str| Err(Error::new(word.span(), format!("expected {what}")));
     let kind = match (word.to_string().as_str(), direction.as_str()) {
         ("function", "") => Kind::Function(input.parse()?),
         ("stream", "to_users") => Kind::ToUsers(input.parse()?),
         ("stream", "from_users") => Kind::FromUsers(input.parse()?),
         ("collection", "read_only") => Kind::ReadOnly(input.parse()?),
         ("collection", "read_write") => Kind::ReadWrite(input.parse()?),
-        ("function", _) => return expected("only a name after `function`"),
+        ("machine", "") => Kind::Machine(input.parse()?),
+        ("function" | "machine", _) => return expected(&format!("only a name after `{word}`")),
         ("stream", _) => return expected("`to_users` or `from_users` after `stream`"),
         ("collection", _) => return expected("`read_only` or `read_write` after `collection`"),
-        _ => return expected("`function`, `stream` or `collection`"),
+        _ => return expected("`function`, `stream` or `collection`, or `machine`"),
     };
     Ok((name, kind))
 }
@@ -83,6 +87,7 @@ impl Parse for Item {
             kind,
             rules: Vec::new(),
             calls: Vec::new(),
+            settings: Vec::new(),
         };
         while input.parse::<Option<Token![,]>>()?.is_some() && !input.peek(Token![;]) {
             item.add(input.parse()?)?;
@@ -95,19 +100,23 @@ impl Parse for Item {
 impl Item {
     fn add(&mut self, entry: Entry) -> syn::Result<()> {
         let (grammar, is_collection) = match self.kind {
-            Kind::Function(_) => (&function::GRAMMAR, false),
-            Kind::ToUsers(_) | Kind::FromUsers(_) => (&stream::GRAMMAR, false),
-            Kind::ReadOnly(_) | Kind::ReadWrite(_) => (&COLLECTION, true),
+            Kind::Function(_) => (Some(&function::GRAMMAR), false),
+            Kind::ToUsers(_) | Kind::FromUsers(_) => (Some(&stream::GRAMMAR), false),
+            Kind::ReadOnly(_) | Kind::ReadWrite(_) => (Some(&COLLECTION), true),
+            Kind::Machine(_) => (None, false),
         };
         let key = &entry.key;
         let is_rule = key == "users" || key == "operators" || key == "config" && is_collection;
         let problem = if key == "require_ticket" {
             "would not be part of the deployment's id; use `users` and `operators`"
-        } else if !is_rule {
+        } else if !is_rule && let Some(grammar) = grammar {
             self.calls.push(grammar.call(entry)?);
             return Ok(());
         } else if entry.side.is_some() {
             "takes no prefix"
+        } else if !is_rule {
+            self.settings.push((entry.key, entry.value));
+            return Ok(());
         } else if self.rules.iter().any(|(other, _)| other == key) {
             "is given twice"
         } else if key == "operators" && matches!(self.kind, Kind::ReadWrite(_)) {
@@ -127,13 +136,53 @@ impl Item {
             Kind::FromUsers(_) => quote!(StreamFromUsers),
             Kind::ReadOnly(_) => quote!(ReadOnlyCollection),
             Kind::ReadWrite(_) => quote!(ReadWriteCollection),
+            Kind::Machine(_) => quote!(Machine),
         };
         let name = self.name.unraw().to_string();
         let rules = self.rules.iter();
         let rules = rules.map(|(key, rule)| quote!(.#key::<#config>(#spec, #rule)));
+        let settings = (!self.settings.is_empty()).then(|| {
+            let (all, keys) = (hygienic("settings"), self.settings.iter());
+            let steps = keys.map(|(key, value)| quote!(#facade::machine!(@set #all, #key, #value)));
+            quote! {
+                .machine({
+                    let #all = <#facade::machines::Config as ::core::default::Default>::default();
+                    #(let #all = #steps;)*
+                    #all
+                })
+            }
+        });
         quote! {
-            #facade::deployments::Item::new(#name, #facade::deployments::ItemKind::#kind) #(#rules)*
+            #facade::deployments::Item::new(#name, #facade::deployments::ItemKind::#kind)
+                #(#rules)* #settings
         }
+    }
+
+    pub(super) const fn is_machine(&self) -> bool {
+        matches!(self.kind, Kind::Machine(_))
+    }
+
+    /// Generates the function of the deployment's type that describes a machine.
+    pub(super) fn description(
+        &self,
+        facade: &TokenTree,
+        vis: &Visibility,
+        config: &Type,
+        index: usize,
+    ) -> Option<TokenStream> {
+        let Kind::Machine(machine) = &self.kind else {
+            return None;
+        };
+        let (Self { docs, name, .. }, spec) = (self, hygienic("config"));
+        let deployed = quote!(#facade::deployments::DeployedMachine);
+        Some(quote! {
+            #(#docs)*
+            #[doc = ""]
+            #[doc = " Returns the machine's name and settings."]
+            #[must_use] #vis fn #name(#spec: &#config) -> #deployed<#machine> {
+                #deployed::of::<Self>(#spec, #index)
+            }
+        })
     }
 
     /// Generates the type of the field in which the users' handles keep the opened item.
@@ -215,6 +264,33 @@ impl Item {
             Kind::FromUsers(datum) => [producer(datum), consumer(datum)],
             Kind::ReadOnly(of) => [collection(of, false), collection(of, true)],
             Kind::ReadWrite(of) => [collection(of, true), collection(of, true)],
+            Kind::Machine(of) => {
+                let module = quote!(#facade::machines);
+                let machine = quote!(self.binding().machine::<#of>(#index));
+                let client = quote! {
+                    #[must_use] #vis fn #name(&self, #network: &#facade::Network) -> #module::ClientOf<#of> {
+                        #machine.client(#network)
+                    }
+                };
+                let member = quote! {
+                    ///
+                    /// # Errors
+                    /// Fails if a setting is invalid, or this node cannot be a member.
+                    #vis fn #name(
+                        &self,
+                        #network: &#facade::Network,
+                    ) -> ::core::result::Result<#module::Member<#of>, #module::Error> {
+                        #machine.member(#network)
+                    }
+                };
+                [
+                    ("Opens a client, which holds no replica.", client),
+                    (
+                        "Starts a replica, which runs until the result is dropped.",
+                        member,
+                    ),
+                ]
+            }
         };
         methods.map(|(doc, method)| {
             let doc = format!(" {doc}");

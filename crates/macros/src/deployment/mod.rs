@@ -18,6 +18,8 @@ use {
 
 /// The methods that the generated types have besides those of the items.
 const RESERVED: [&str; 5] = ["advertise_successor", "binding", "clone", "handles", "id"];
+/// The functions of the deployment's type, which that of a machine would hide.
+const OF_DEPLOYMENT: [&str; 5] = ["bind", "bind_with", "deployment_id", "fingerprint", "serve"];
 
 struct Service {
     facade: TokenTree,
@@ -57,6 +59,10 @@ impl Parse for Service {
                 || items.iter().any(|other| other.name == *name);
             if is_taken {
                 let message = format!("the handles already have a method named `{name}`");
+                return Err(Error::new(name.span(), message));
+            }
+            if item.is_machine() && OF_DEPLOYMENT.iter().any(|function| name == function) {
+                let message = format!("the deployment already has a function named `{name}`");
                 return Err(Error::new(name.span(), message));
             }
             items.push(item);
@@ -106,12 +112,13 @@ pub(crate) fn expand(input: TokenStream) -> syn::Result<TokenStream> {
     let empty = items
         .iter()
         .map(|_| quote!(::core::default::Default::default()));
-    let (mut uses, mut serves) = (Vec::new(), Vec::new());
+    let (mut uses, mut serves, mut machines) = (Vec::new(), Vec::new(), Vec::new());
     for (index, item) in items.iter().enumerate() {
         let cache = Literal::usize_unsuffixed(index + 1);
         let [user, operator] = item.methods(&facade, &vis, index, &cache);
         uses.push(user);
         serves.push(operator);
+        machines.extend(item.description(&facade, &vis, &config, index));
     }
     let debug = |of: &Ident, binding: TokenStream| {
         let text = of.to_string();
@@ -135,6 +142,12 @@ pub(crate) fn expand(input: TokenStream) -> syn::Result<TokenStream> {
         #[allow(dead_code)]
         #[derive(::core::clone::Clone, ::core::marker::Copy, ::core::fmt::Debug)]
         #vis struct #name;
+
+        #cfgs
+        #[allow(dead_code)]
+        impl #name {
+            #(#machines)*
+        }
 
         #cfgs
         const _: () = ::core::assert!(
@@ -243,6 +256,13 @@ mod tests {
             (quote!(queue a = u8;), "expected `function`, `stream` or"),
             (quote!(stream a = u8;), "`to_users` or `from_users`"),
             (quote!(collection a = M;), "`read_only` or `read_write`"),
+            (quote!(machine shared a = M;), "only a name after `machine`"),
+            (quote!(machine serve = M;), "a function named `serve`"),
+            (quote!(machine a = M, member shards: 2;), "takes no prefix"),
+            (
+                quote!(machine a = M, require_ticket: t;),
+                "use `users` and `operators`",
+            ),
             (quote!(function id = u8 -> u8;), "a method named `id`"),
             (
                 quote!(function a = u8 -> u8; stream to_users a = u8;),

@@ -7,6 +7,7 @@ use {
         error::{BindError, NoOperatorsRule},
         fingerprint::Fingerprint,
         history::{History, Step},
+        machine::DeployedMachine,
         observer::Observer,
         search::{self, BindOptions},
         successor::Successor,
@@ -41,7 +42,7 @@ struct Inner {
 /// Everything that a binding needs from a configuration.
 pub(super) struct Plan {
     pub(super) fingerprint: Fingerprint,
-    items: Vec<Item>,
+    pub(super) items: Vec<Item>,
 }
 
 impl Plan {
@@ -64,20 +65,31 @@ impl Plan {
         }
     }
 
+    /// Makes the items' rules use the credentials of `node`.
+    fn use_credentials(&mut self, node: &Node) {
+        let owner = node.discovery.owner();
+        for item in &mut self.items {
+            item.users.bind(&owner);
+            item.operators.bind(&owner);
+        }
+    }
+
     /// Creates a binding without waiting for a server.
-    pub(super) fn attach<D>(self, node: Node) -> Binding<D> {
+    pub(super) fn attach<D>(mut self, node: Node) -> Binding<D> {
+        self.use_credentials(&node);
         let history = watch::Sender::default();
         let observer = Observer::new(&node.discovery, self.fingerprint, history);
         Binding::start(node, observer, self.items)
     }
 
     pub(super) async fn bind<D: Deployment>(
-        self,
+        mut self,
         node: Node,
         history: watch::Sender<History>,
         options: BindOptions,
     ) -> Result<D::Handles, BindError> {
         self.check_operators()?;
+        self.use_credentials(&node);
         let observer = Observer::new(&node.discovery, self.fingerprint, history);
         Box::pin(search::find_server(&observer, &self.items, options)).await?;
         Ok(D::handles(Binding::start(node, observer, self.items)))
@@ -110,6 +122,11 @@ impl<D> Binding<D> {
     #[doc(hidden)]
     pub fn surface(&self) -> &Surface {
         &self.inner.surface
+    }
+
+    #[doc(hidden)]
+    pub fn machine<M>(&self, index: usize) -> DeployedMachine<M> {
+        DeployedMachine::new(self.fingerprint(), &self.surface().items[index])
     }
 
     /// Returns the deployment's fingerprint.

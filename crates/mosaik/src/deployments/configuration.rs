@@ -4,7 +4,10 @@
 use {
     super::canonical::{Canonical, encoded},
     core::fmt,
-    mosaik_peers::tickets::TicketValidator,
+    mosaik_peers::{
+        credentials::{Owner, Services},
+        tickets::TicketValidator,
+    },
     mosaik_primitives::UniqueId,
     std::{borrow::Cow, collections::BTreeMap, sync::Arc},
 };
@@ -116,6 +119,20 @@ impl Access {
     /// Admits every peer.
     pub const OPEN: Self = Self(Vec::new());
 
+    /// Admits the service with this name, by its [credentials](crate::credentials). Servers and
+    /// admins pass too, because they have all rights. A node without credentials admits nobody.
+    ///
+    /// The rule replaces the grant on a function or stream. On a collection or machine, it applies
+    /// in addition to the grant. Servers need no validator for it.
+    pub fn service(name: &str) -> Self {
+        Self::services([name])
+    }
+
+    /// Like [`service`](Self::service), for any of one to four services, in any order.
+    pub fn services<const N: usize>(names: [&str; N]) -> Self {
+        Self::OPEN.require(Services::named(names))
+    }
+
     /// Also requires a ticket that `validator` accepts.
     #[must_use]
     pub fn require(mut self, validator: impl TicketValidator) -> Self {
@@ -135,9 +152,15 @@ impl Access {
         self.0.is_empty()
     }
 
-    /// Returns the validators, in the order in which they were added.
+    /// Returns the validators, in the order in which they were added. That of a
+    /// [service](Self::service) admits peers only within a deployment.
     pub fn validators(&self) -> &[Arc<dyn TicketValidator>] {
         &self.0
+    }
+
+    /// Makes the rules for services use the credentials of `owner`.
+    pub(super) fn bind(&mut self, owner: &Owner<'_>) {
+        self.0 = Services::bind(&self.0, owner);
     }
 
     /// Returns the class and the signature of each validator.

@@ -47,6 +47,7 @@
 //! `advert` and `successor` records as tickets in its discovery entry, so there is no further
 //! protocol. An `observer` reads them from the catalog and collects the verified records in a
 //! `history`. `search` decides the outcome of a bind, and `surface` opens the items.
+//! A `machine` is the only item that all versions of an instance share.
 //!
 //! An advert is only a claim. Each item's tickets decide who may use and serve it.
 
@@ -61,6 +62,7 @@ mod fingerprint;
 pub(crate) mod fuzzing;
 mod history;
 mod listing;
+mod machine;
 mod observer;
 mod search;
 mod server;
@@ -76,6 +78,7 @@ pub use {
     error::{BindError, NoOperatorsRule, ServeError, SuccessorError},
     fingerprint::{DeploymentId, Fingerprint},
     listing::{Advertised, Status, advertised},
+    machine::DeployedMachine,
     mosaik_macros::Configuration,
     search::BindOptions,
     successor::Successor,

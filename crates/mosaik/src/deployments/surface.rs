@@ -4,6 +4,7 @@
 
 use {
     super::{canonical::hash, configuration::Access, fingerprint::DeploymentId},
+    crate::machines,
     core::time::Duration,
     mosaik_collections::{CollectionConfig, CollectionFromDef},
     mosaik_messaging::{
@@ -31,9 +32,10 @@ pub enum ItemKind {
     StreamFromUsers = 2,
     ReadOnlyCollection = 3,
     ReadWriteCollection = 4,
+    Machine = 5,
 }
 
-/// One function, stream or collection, for one configuration.
+/// One function, stream, collection or machine, for one configuration.
 #[derive(Debug)]
 #[must_use]
 #[doc(hidden)]
@@ -45,6 +47,7 @@ pub struct Item {
     /// Whether the declaration has an `operators` rule, which may be open.
     pub(super) states_operators: bool,
     collection: CollectionConfig,
+    pub(super) machine: machines::Config,
 }
 
 #[doc(hidden)]
@@ -57,6 +60,7 @@ impl Item {
             operators: Access::OPEN,
             states_operators: false,
             collection: CollectionConfig::default(),
+            machine: machines::Config::default(),
         }
     }
 
@@ -73,6 +77,11 @@ impl Item {
 
     pub fn config<C>(mut self, config: &C, settings: fn(&C) -> CollectionConfig) -> Self {
         self.collection = settings(config);
+        self
+    }
+
+    pub fn machine(mut self, settings: machines::Config) -> Self {
+        self.machine = settings;
         self
     }
 
@@ -210,6 +219,6 @@ impl Surface {
     }
 }
 
-fn each(rule: &Access) -> impl Iterator<Item = Arc<dyn TicketValidator>> {
+pub(super) fn each(rule: &Access) -> impl Iterator<Item = Arc<dyn TicketValidator>> {
     rule.validators().iter().cloned()
 }

@@ -7,6 +7,7 @@ use {
     mosaik_machines::MAX_SHARDS,
     mosaik_node::Network,
     mosaik_peers::{
+        credentials::Services,
         tickets::{Policy, TicketValidator},
         util::impl_debug,
     },
@@ -21,6 +22,8 @@ const ELECTION_TIMEOUTS: RangeInclusive<Duration> =
 #[must_use]
 pub struct Config {
     pub(super) validators: Vec<Arc<dyn TicketValidator>>,
+    /// The further rules for members only.
+    member_validators: Vec<Arc<dyn TicketValidator>>,
     election_timeout: Option<Duration>,
     pub(super) overruled: Option<u64>,
     /// The index of a shard, and the position of its command that an operator wants skipped.
@@ -38,6 +41,12 @@ impl Config {
     /// [need the validator](crate::keepers::Server::with_validator), and a rule for keepers.
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.validators.push(Arc::new(validator));
+        self
+    }
+
+    /// Requires a further ticket of members only, for a deployment's `operators` rule.
+    pub(crate) fn require_member_ticket(mut self, validator: impl TicketValidator) -> Self {
+        self.member_validators.push(Arc::new(validator));
         self
     }
 
@@ -117,8 +126,30 @@ impl Config {
         })
     }
 
-    pub(super) fn policy(&self, network: &Network, name: &'static str) -> Policy {
-        Policy::new(network.network_id(), name, |_| true, &self.validators)
+    /// Returns the validators that a member must satisfy.
+    pub(super) fn member_rules(&self, network: &Network) -> Vec<Arc<dyn TicketValidator>> {
+        let rules = [&self.validators[..], &self.member_validators].concat();
+        Services::bind(&rules, &network.discovery().owner())
+    }
+
+    pub(super) fn member_policy(&self, network: &Network) -> Policy {
+        let rules = self.member_rules(network);
+        Policy::new(
+            network.network_id(),
+            "a machine's members",
+            |_| true,
+            &rules,
+        )
+    }
+
+    pub(super) fn client_policy(&self, network: &Network) -> Policy {
+        let rules = Services::bind(&self.validators, &network.discovery().owner());
+        Policy::new(
+            network.network_id(),
+            "a machine's clients",
+            |_| true,
+            &rules,
+        )
     }
 
     pub(super) fn of_topic(&self) -> mosaik_topics::Config {

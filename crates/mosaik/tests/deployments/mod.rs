@@ -2,6 +2,7 @@
 
 mod binding;
 mod identity;
+mod machines;
 mod succession;
 mod surface;
 

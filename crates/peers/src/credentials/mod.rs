@@ -13,6 +13,7 @@ pub mod guest;
 mod permits;
 mod refusals;
 mod restores;
+mod services;
 #[cfg(test)]
 mod tests;
 pub mod token;
@@ -25,6 +26,7 @@ pub use {
     decisions::Refused,
     gate::{Gate, Owner, Side, Terms},
     permits::{MAX_QUESTIONS, Question, Verdicts},
+    services::Services,
     validator::Required,
 };
 pub use {

@@ -25,6 +25,7 @@ use {
         cluster::{CollectionHost, Keeper, Named, Refusal, RoleError, refusals},
     },
     mosaik_peers::{
+        credentials::Services,
         discovery::Discovery,
         peer::PeerInfo,
         tickets::{Denial, Policy, TicketValidator},
@@ -191,11 +192,20 @@ impl CollectionServer {
         }
     }
 
+    /// Returns the server's validators, and the rules for services that are among `signatures`.
+    fn validators(&self, signatures: &[Digest]) -> Vec<Arc<dyn TicketValidator>> {
+        let (given, owner) = (self.settings.validators.0.iter(), self.discovery.owner());
+        let services = signatures
+            .iter()
+            .filter_map(|signature| Services::with_signature(*signature, &owner));
+        given.cloned().chain(services).collect()
+    }
+
     async fn opener(&self, group: &GroupId, description: &Description) -> Result<Opener, Refusal> {
         if description.is_protected() && !self.keeper.is_gated() {
             return Err(refusals::unguarded("the server"));
         }
-        let config = description.config(group, &self.settings.validators.0)?;
+        let config = description.config(group, &self.validators(&description.writer_rules()))?;
         let needed = [&config.tickets[..], &config.writer_tickets].concat();
         self.check_tickets("server", &self.discovery.my_info(), &needed)
             .await?;
@@ -231,7 +241,7 @@ impl CollectionServer {
         exists: bool,
     ) -> Result<(), Refusal> {
         let asked = Description::decode(bytes)?;
-        let config = asked.config(&group, &self.settings.validators.0)?;
+        let config = asked.config(&group, &self.validators(&asked.writer_rules()))?;
         let brought = Vec::from_iter(exists.then_some(group));
         if let Some(recorded) = self.recorded(&group) {
             if recorded.order != asked.order {
@@ -277,7 +287,7 @@ impl CollectionServer {
         self.check_tickets(
             "client",
             &peer,
-            &validators(signatures, &self.settings.validators.0)?,
+            &validators(signatures, &self.validators(signatures))?,
         )
         .await
     }

@@ -6,7 +6,7 @@ use {
         forwarding::{Finding, ForwardedRequest, unexpected},
         object,
     },
-    mosaik_peers::{peer::PeerInfo, tickets::Policy},
+    mosaik_peers::{credentials::Services, peer::PeerInfo, tickets::Policy},
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_state::cluster::grants::{Need, Target},
     mosaik_topics::{
@@ -18,11 +18,18 @@ use {
 };
 
 impl TopicServer {
-    fn policy(&self, signature: &Digest) -> Result<&Policy, Error> {
+    fn policy(&self, signature: &Digest) -> Result<Policy, Error> {
         if !self.node.keeper.is_gated() {
             return Err(wire::unguarded("the server"));
         }
-        self.policies.get(signature).ok_or_else(|| {
+        let discovery = &self.node.discovery;
+        let of_services = || {
+            let rule = Services::with_signature(*signature, &discovery.owner())?;
+            let network = discovery.links().network_id();
+            Some(Policy::new(network, "a topic's clients", |_| true, &[rule]))
+        };
+        let given = self.policies.get(signature).cloned();
+        given.or_else(of_services).ok_or_else(|| {
             Error::NotAllowed(format!(
                 "the server lacks the topic's validator {}. Give every server that rule with \
                  --validator (`Server::with_validator`)",
@@ -37,7 +44,7 @@ impl TopicServer {
         client: &PeerInfo,
     ) -> Result<(), Refusal> {
         for signature in validators {
-            admit_client(&self.node.discovery, self.policy(signature)?, client).await?;
+            admit_client(&self.node.discovery, &self.policy(signature)?, client).await?;
         }
         Ok(())
     }

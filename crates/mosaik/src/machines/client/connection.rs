@@ -117,7 +117,7 @@ impl Connection {
             discovery: network.discovery().clone(),
             locator: Arc::clone(&network.locator),
             caller: caller.online_when(|when| when.minimum_of(0)).build(),
-            members: config.policy(network, "a machine's members"),
+            members: config.member_policy(network),
             own,
             needs_servers: network.groups().has_role(),
             is_server: network.keeper().is_some(),

@@ -69,7 +69,7 @@ impl Joining<'_> {
             Adapter::new(replica, published.clone(), predecessor)
         };
         // A member can propose any entry, so it must meet the rule for keepers.
-        let mut gate = config.validators.clone();
+        let mut gate = config.member_rules(network);
         gate.extend(keeper.iter().flat_map(|keeper| keeper.rules.clone()));
         let description = MachineDescription {
             name: name.to_owned(),

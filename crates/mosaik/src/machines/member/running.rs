@@ -97,7 +97,7 @@ impl Running {
             functions: network.functions().clone(),
             keeper: keeper.map(Arc::downgrade),
             target: Target::machine(name),
-            clients: config.policy(network, "a machine's clients"),
+            clients: config.client_policy(network),
         });
         serving.get_or_init(|| Arc::downgrade(&service));
         let running = Self {

@@ -1,5 +1,6 @@
 //! Credentials and grants. `rights` has the table of all operations.
 
+mod deployments;
 mod exchanges;
 mod files;
 mod machines;
