@@ -14,6 +14,7 @@ mod levels;
 mod lost_work;
 mod machines;
 mod migrations;
+mod named_outputs;
 mod names;
 mod one_truth;
 mod orders;

@@ -6,6 +6,7 @@ pub mod converting;
 pub mod large;
 mod leaders;
 mod outputs;
+pub mod payer;
 pub mod shards;
 pub mod tally;
 #[cfg(target_os = "linux")]

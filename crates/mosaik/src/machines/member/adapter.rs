@@ -16,7 +16,8 @@ use {
         ApplyContext, Halted, LeadershipPreference, LogReplaySync, StateMachine, panic_text,
     },
     mosaik_machines::{
-        Encoded, Entry, Frozen, Link, Page, Pending, Place, Replica, Reply, Status, Timers, View,
+        Encoded, Entry, Frozen, Link, NamedPage, Page, Pending, Place, Replica, Reply, Status,
+        Timers, View,
     },
     mosaik_peers::util::spawn_blocking,
     mosaik_primitives::{Datum, Digest, UniqueId},
@@ -32,6 +33,8 @@ pub(super) enum ReplicaQuery {
     /// Has the name of the service that asks.
     Query(Encoded, Option<String>),
     Outputs(u64),
+    /// Asks for the outputs of this name, after the last one that their topic has.
+    NamedOutputs(&'static str, Link),
     /// Asks for the messages to a shard, after the one that it has received.
     Pending(u32, Link),
     Duties(View, Timers),
@@ -51,6 +54,7 @@ pub(super) enum ReplicaAnswer {
     /// A copy that answers the query on another thread.
     Frozen(Frozen),
     Page(Page),
+    NamedPage(NamedPage),
     Pending(Pending),
     Duties(Vec<Entry>, Timers),
     Activation(Option<Entry>),
@@ -250,6 +254,9 @@ impl StateMachine for Adapter {
                 _ => (replica.query(&query, sender.as_deref())).map(ReplicaAnswer::Answer),
             },
             ReplicaQuery::Outputs(count) => replica.outputs(count).map(ReplicaAnswer::Page),
+            ReplicaQuery::NamedOutputs(name, after) => replica
+                .named_outputs(name, after)
+                .map(ReplicaAnswer::NamedPage),
             ReplicaQuery::Pending(to, received) => {
                 replica.pending(to, received).map(ReplicaAnswer::Pending)
             }

@@ -79,7 +79,7 @@ impl Joining<'_> {
                 .map(|validator| validator.signature())
                 .collect(),
             shard,
-            outputs: Vec::new(),
+            outputs: build.outputs.iter().map(|&name| name.to_owned()).collect(),
         };
         let group_name = match shard {
             Shard { count: 1, .. } => name.to_owned(),

@@ -3,9 +3,10 @@
 //! Each shard has a group. `adapter` is the group's state machine, and `host` is the handle through
 //! which everything else uses the group. `service` answers clients, `activation` has its part in
 //! an upgrade, `penalty` slows the callers of panicking commands down, and `unsent` keeps the outcomes
-//! that did not fit into an answer. `duties`, `export` and `exchange` are the library's background
-//! tasks; `exchange` reads other shards through `neighbours`. `leading` runs `export`, `exchange`
-//! and the program's tasks while this member leads. `joining` and `running` start all of these. A
+//! that did not fit into an answer. `duties`, `export`, `feed` and `exchange` are the library's
+//! background tasks; `exchange` reads other shards through `neighbours`, and `unstored` has the
+//! problems of `export` and `feed`. `leading` runs `export`, `feed`, `exchange` and the program's
+//! tasks while this member leads. `joining` and `running` start all of these. A
 //! `predecessor` is the plain state machine that a group had before it became a machine.
 
 mod activation;
@@ -13,6 +14,7 @@ mod adapter;
 mod duties;
 mod exchange;
 mod export;
+mod feed;
 mod host;
 mod joining;
 mod leading;
@@ -22,6 +24,7 @@ mod predecessor;
 mod running;
 pub(super) mod service;
 mod unsent;
+mod unstored;
 
 use {
     super::{ClientOf, Config, Error, Machine, Term, client::Connection},
@@ -73,7 +76,7 @@ impl<M: Machine> Member<M> {
     /// # Errors
     /// Fails if the name or the machine's types are invalid, if this node has the role of a client,
     /// or if it already has a member of this name. A ticket rule fails on a server without a rule
-    /// for keepers.
+    /// for keepers, and a machine with [`Machine::OUTPUTS`] fails on a node that is no server.
     pub fn new(network: &Network, name: &str) -> Result<Self, Error> {
         Self::with_config(network, name, &Config::default())
     }

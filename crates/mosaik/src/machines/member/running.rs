@@ -5,11 +5,13 @@ use {
         duties,
         exchange::{self, Exchange},
         export,
+        feed::Feed,
         host::Host,
         joining::Joining,
         leading, predecessor,
         service::Service,
         unsent::Unsent,
+        unstored::Unstored,
     },
     crate::machines::{
         Config, Error, Stopped,
@@ -28,8 +30,14 @@ use {
         },
     },
     mosaik_peers::util::PeerId,
-    mosaik_state::cluster::{MachineDescription, grants::Target},
-    mosaik_topics::Topic,
+    mosaik_state::cluster::{
+        MachineDescription,
+        grants::{Need, Target},
+    },
+    mosaik_topics::{
+        Topic,
+        state::{check_name, root},
+    },
     parking_lot::Mutex,
     std::sync::{Arc, OnceLock, Weak},
     tokio::{sync::Notify, time::sleep},
@@ -59,6 +67,7 @@ impl Running {
     ) -> Result<Self, Error> {
         let count = groups.len() as u32;
         wire::check(name, count)?;
+        check_outputs(network, name, build)?;
         let (discovery, keeper) = (network.discovery(), network.keeper());
         if keeper.is_none() && (network.groups().has_role() || discovery.access().is_some()) {
             return Err(Error::Invalid(
@@ -124,19 +133,34 @@ impl Running {
             running.lead(host, exchange.into_task());
             running.spawn(exchange::report(host.clone()));
             if keeper.is_some() {
-                let topic = MachineDescription::topic_of(name, host.shard);
-                let topic = Topic::with_config(network, &topic, config.of_topic());
-                if !config.validators.is_empty() {
-                    running.lead(
-                        host,
-                        export::apply_ticket_rules(topic.clone(), config.of_topic()),
-                    );
-                }
-                running.lead(host, export::task(host.clone(), topic));
-                running.spawn(export::withdraw_problem(host.clone()));
+                running.export(network, name, config, host);
             }
         }
         Ok(running)
+    }
+
+    /// Starts the tasks that move a shard's outputs into their topics.
+    fn export(&self, network: &Network, machine: &str, config: &Config, host: &Host) {
+        let unstored = Unstored::new(host.clone());
+        let rules = (!config.validators.is_empty()).then(|| config.of_topic());
+        let open = |topic: &str| Topic::with_config(network, topic, config.of_topic());
+        for &name in self.service.build.outputs {
+            let feed = Feed {
+                host: host.clone(),
+                name,
+                topic: open(&MachineDescription::named_topic(machine, name)),
+                rules: rules.clone(),
+                unstored: Arc::clone(&unstored),
+            };
+            self.lead(host, feed.into_task());
+        }
+        let topic = MachineDescription::topic_of(machine, host.shard);
+        if let Some(rules) = rules {
+            self.lead(host, export::apply_ticket_rules(open(&topic), rules));
+        }
+        let task = export::task(host.clone(), open(&topic), Arc::clone(&unstored));
+        self.lead(host, task);
+        self.spawn(unstored.withdraw(topic));
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
@@ -256,6 +280,31 @@ impl Running {
         let closed = || Halted::Other("the network is closed".into());
         group.status().halted.unwrap_or_else(closed)
     }
+}
+
+/// Fails unless this node can publish each of the machine's named outputs to a topic of its own.
+fn check_outputs(network: &Network, machine: &str, build: &Build) -> Result<(), Error> {
+    for output in build.outputs {
+        let topic = MachineDescription::named_topic(machine, output);
+        let why = if network.keeper().is_none() {
+            "only servers have topics, so give this node a server's role"
+        } else if check_name(&topic).is_err() {
+            "a topic's name has at most 128 bytes"
+        } else if root(&topic) != topic {
+            "such a name is for dead letters"
+        } else if Target::topic(&topic)
+            .machine_forged_by(Need::Write)
+            .is_some()
+        {
+            "such a name is for the outputs of another machine's shard"
+        } else {
+            continue;
+        };
+        return Err(Error::Invalid(format!(
+            "the machine's `OUTPUTS` need the topic {topic:?}, but {why}"
+        )));
+    }
+    Ok(())
 }
 
 fn serve(

@@ -3,13 +3,17 @@
 use {
     super::{LACKS, Secured, comes_to},
     crate::{
-        machines::bank::{Bank, Command, Receipt},
+        machines::{
+            bank::{Bank, Command, Receipt},
+            payer::{Payer, pay, payouts},
+            shards::{Greeter, SHARDS, greet_all, sharded},
+        },
         support::{succeeds, within},
     },
     mosaik::{
         keepers::{Cluster, Right},
         machines::{ClientOf, Member, Outputs},
-        topics::Topic,
+        topics::{Start, Topic},
     },
 };
 
@@ -95,4 +99,73 @@ async fn each_request_needs_its_right_and_ids_belong_to_a_service() {
     }
     network.grant("shop", Right::Manage, "bank.outputs").await;
     comes_to(None, async || cluster.drop("bank").await).await;
+}
+
+// Guarantees: R5
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_grant_lets_a_service_read_the_outputs_of_every_shard() {
+    let (network, servers) = Secured::with_servers(1).await;
+    let config = sharded(SHARDS);
+    let member = Member::<Greeter>::with_config(&servers[0].node, "bank", &config).unwrap();
+    succeeds("online", member.online()).await;
+    greet_all(&member, 5).await;
+    let wallet = network.service("wallet").await;
+    let outputs = |index| Outputs::<u64>::of_shard(&wallet, "bank", &config, index).unwrap();
+    comes_to(Some(LACKS), async || outputs(1).next().await).await;
+    network.grant("wallet", Right::Read, "bank.outputs").await;
+    for index in 0..SHARDS {
+        assert_eq!(succeeds("an output", outputs(index).next()).await, 5);
+    }
+}
+
+// Guarantees: R5
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_service_works_on_named_outputs_but_neither_publishes_nor_imports_them() {
+    let (network, servers) = Secured::with_servers(1).await;
+    let member = Member::<Payer>::new(&servers[0].node, "bank").unwrap();
+    succeeds("online", member.online()).await;
+    pay(network.admin(), "ada", 0..1).await;
+    let (payer, shop) = (
+        network.service("payer").await,
+        network.service("shop").await,
+    );
+    network.grant("payer", Right::Work, "bank.payouts").await;
+    let mut worker = payouts(&payer).worker("payer");
+    let job = succeeds("a job", worker.next()).await.unwrap();
+    succeeds("an acknowledgement", job.done()).await;
+    drop(worker);
+    let read = async || payouts(&payer).reader(Start::First).next().await;
+    comes_to(Some(LACKS), read).await;
+
+    network.grant("shop", Right::Manage, "bank*").await;
+    let publish = async |topic| {
+        let publisher = Topic::new(&shop, topic).publisher();
+        publisher.publish(("eve".to_owned(), 9_u64)).await
+    };
+    comes_to(None, async || publish("bank.notes").await).await;
+    comes_to(Some("only servers publish"), async || {
+        publish("bank.payouts").await
+    })
+    .await;
+
+    let posing = Topic::<mosaik::dynamic::Value>::new(&shop, "bank.payouts").publisher();
+    let span = mosaik_state::topics::Span {
+        writer: 1,
+        after: [0; 4],
+        last: [1; 4],
+    };
+    comes_to(Some("is no admin"), async || {
+        posing.batch([]).feed(span).await
+    })
+    .await;
+
+    // An export keeps the shards' links, so that only an admin may bring it back.
+    let (cluster, file) = (Cluster::new(&shop), network.file("export"));
+    succeeds("an export", cluster.export("bank.payouts", &file)).await;
+    let import = async || cluster.import("bank.payouts", &file).await;
+    comes_to(Some("only servers publish"), &import).await;
+    drop(member);
+    comes_to(None, async || cluster.drop("bank").await).await;
+    let refused = within("an import", import()).await.unwrap_err();
+    assert!(refused.to_string().contains("is no admin"), "{refused}");
 }

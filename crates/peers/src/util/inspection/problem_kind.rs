@@ -138,6 +138,13 @@ kinds! {
             remedy: "Run a `Server` in the members' program. If the topic is full or has other \
                 rules, the message says so.",
         }
+        REWOUND_OUTPUTS = "rewound outputs" {
+            severity: "warning",
+            meaning: "A machine or the [topic of its named outputs](topics.md#a-machines-named-outputs) \
+                has gone back, so the topic lacks outputs, or has some of commands that were undone.",
+            remedy: "Compare what the workers have done with the machine's state. New outputs are \
+                published as usual, and the warning ends after an hour.",
+        }
         UNDELIVERED_COMMANDS = "undelivered commands" {
             severity: "warning",
             meaning: "For 10 s, a [shard](machines.md#shards) has applied none of the commands that \
