@@ -56,6 +56,9 @@ pub struct Object {
     /// The load of a machine's shard on one of its servers, without the program's gauges.
     #[serde(default)]
     pub machine: Option<MachineReport>,
+    /// The names of a machine's named outputs. Each has the topic `NAME.OUTPUT`.
+    #[serde(default)]
+    pub outputs: Vec<String>,
 }
 
 /// The rest of an object's description.
@@ -184,6 +187,10 @@ impl Object {
             servers: Vec::new(),
             is_moving: false,
             machine: None,
+            outputs: match &details {
+                Details::Machine(machine) => machine.outputs.clone(),
+                Details::Topic | Details::Collection(_) => Vec::new(),
+            },
         };
         Ok((object, details))
     }

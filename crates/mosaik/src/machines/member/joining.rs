@@ -81,7 +81,7 @@ impl Joining<'_> {
             Adapter::new(replica, published.clone(), predecessor)
         };
         // A member can propose any entry, so it must meet the rule for keepers.
-        let mut gate = config.validators.clone();
+        let mut gate = config.member_rules(network);
         gate.extend(keeper.iter().flat_map(|keeper| keeper.rules.clone()));
         let description = MachineDescription {
             name: name.to_owned(),
@@ -91,6 +91,7 @@ impl Joining<'_> {
                 .map(|validator| validator.signature())
                 .collect(),
             shard,
+            outputs: build.outputs.iter().map(|&name| name.to_owned()).collect(),
         };
         let group_name = match shard {
             Shard { count: 1, .. } => name.to_owned(),
