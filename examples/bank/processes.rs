@@ -5,24 +5,26 @@
 mod accounts;
 
 use {
-    accounts::{Accounts, Command, GIFT, Query, Transfer},
+    accounts::{Accounts, Command, GIFT, Payment},
     mosaik::{
         Digest, Network,
         futures::future::join_all,
         keepers::{Cluster, Plan, PlanState, Role, Selection},
         machines::ClientOf,
         network::Preset,
+        topics::Start,
     },
     std::{
         cell::{Cell, RefCell},
-        collections::BTreeMap,
+        collections::{BTreeMap, BTreeSet},
         time::Duration,
     },
     testkit::{Process, TempDir, piped, seconds, without_proxies},
     tokio::time::{sleep, timeout},
 };
 
-mosaik::machine!(Bank = Accounts, "bank", shards: 16);
+mosaik::machine!(Bank = Accounts<1>, "bank", shards: 16);
+mosaik::topic!(Payouts = Payment, "bank.payouts");
 
 const ACCOUNTS: u64 = 32;
 const PAUSE: Duration = Duration::from_millis(100);
@@ -40,7 +42,7 @@ impl Servers {
         let seed = address.ip_addrs().find(|address| address.is_ipv4());
         let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_bank"));
         command
-            .arg("node")
+            .args(["server", "-n", "bank"])
             .env("MOSAIK_PRESET", "isolated")
             .env("MOSAIK_PEERS", seed.unwrap().to_string())
             .env("MOSAIK_ROLE", "server:3")
@@ -93,20 +95,20 @@ fn name(account: u64) -> String {
     format!("account {account}")
 }
 
-async fn execute(bank: &ClientOf<Accounts>, account: u64, command: Command) {
-    let shard = bank.shard(&name(account)).await.unwrap();
-    assert_eq!(shard.execute(command).await, Ok(Ok(())));
+async fn execute(bank: &ClientOf<Accounts<1>>, command: Command) {
+    assert_eq!(bank.execute(command).await, Ok(Ok(())));
 }
 
-async fn balances(bank: &ClientOf<Accounts>) -> Vec<u64> {
+/// Returns what each account has, or has paid out.
+async fn balances(bank: &ClientOf<Accounts<1>>) -> Vec<u64> {
     let balances = (0..ACCOUNTS).map(async |account| {
-        let shard = bank.shard(&name(account)).await.unwrap();
-        shard.query(Query::Balance(name(account))).await.unwrap()
+        let account = bank.query(name(account)).await.unwrap().unwrap();
+        account.balance + account.paid_out
     });
     join_all(balances).await
 }
 
-// Guarantees: M6, R10
+// Guarantees: M6, M8, R10
 #[tokio::test]
 async fn every_balance_is_exact_after_kills_and_moves() {
     let builder = Network::builder("bank").with_preset(Preset::Isolated);
@@ -118,24 +120,31 @@ async fn every_balance_is_exact_after_kills_and_moves() {
         directory: TempDir::new("bank"),
     };
     (0..3).for_each(|number| servers.start(number));
-    join_all((0..ACCOUNTS).map(|account| execute(&bank, account, Command::Open(name(account)))))
-        .await;
+    let open = |account| Command::Open {
+        name: name(account),
+        pays_out: account % 4 == 0,
+    };
+    join_all((0..ACCOUNTS).map(|account| execute(&bank, open(account)))).await;
 
     let (expected, is_done) = (
         RefCell::new(vec![GIFT; ACCOUNTS as usize]),
         Cell::new(false),
     );
+    let payout_count = Cell::new(0);
     let payers = (0..4).map(async |payer| {
         for turn in (payer..).step_by(4).take_while(|_| !is_done.get()) {
             // One receiver does not exist, so its money comes back.
             let (from, to) = (turn % ACCOUNTS, turn * 7 % (ACCOUNTS + 1));
-            let transfer = Transfer {
+            let transfer = Payment {
+                id: turn,
+                delay_seconds: u32::from(turn % 5 == 0),
                 from: name(from),
                 to: name(to),
                 amount: 1 + turn % 3,
             };
-            execute(&bank, from, Command::Pay(transfer.clone())).await;
+            execute(&bank, Command::Hold(transfer.clone())).await;
             if to < ACCOUNTS {
+                payout_count.update(|count| count + u32::from(to % 4 == 0));
                 expected.borrow_mut()[from as usize] -= transfer.amount;
                 expected.borrow_mut()[to as usize] += transfer.amount;
             }
@@ -166,6 +175,26 @@ async fn every_balance_is_exact_after_kills_and_moves() {
     servers
         .wait("all transfers have arrived, each once", async |_| {
             balances(&bank).await == expected
+        })
+        .await;
+    let mut payouts = Payouts::reader(&servers.client, Start::First);
+    let mut paid = BTreeSet::new();
+    for _ in 0..payout_count.get() {
+        let payout = timeout(seconds(60), payouts.next()).await.unwrap();
+        assert!(
+            paid.insert(payout.unwrap().unwrap().id),
+            "a payout is repeated"
+        );
+    }
+    let has_paid = |process: &Process| {
+        process
+            .lines()
+            .iter()
+            .any(|line| line.starts_with("paying "))
+    };
+    servers
+        .wait("a worker pays out", async |_| {
+            servers.processes.values().any(has_paid)
         })
         .await;
 }

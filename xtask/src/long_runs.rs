@@ -91,8 +91,15 @@ pub(crate) fn machines(root: &Path, seeds: u32) -> Result<()> {
         cargo::fresh()
             .args(["test", "--locked", "--release", "--package=mosaik-machines"])
             .args(["--features=simulation", "--test=machines"])
-            .args(["--", "every_promise", "--nocapture"])
+            .args(["--", "every_promise", "money_is_conserved", "--nocapture"])
             .env("MOSAIK_MACHINE_SEEDS", format!("0..{seeds}"))
+            .current_dir(root),
+    )?;
+    call(
+        cargo::fresh()
+            .args(["test", "--locked", "--release", "--package=mosaik-examples"])
+            .args(["--bin=bank", "--", "--nocapture"])
+            .env("BANK_SEEDS", format!("0..{seeds}"))
             .current_dir(root),
     )
 }

@@ -192,11 +192,11 @@ macro_rules! machine {
         $visibility struct $name;
 
         impl $crate::machines::Declaration<$machine> for $name {
-            fn name() -> ::std::string::String {
+            fn name(&self) -> ::std::string::String {
                 <::core::primitive::str as ::std::borrow::ToOwned>::to_owned(&$id)
             }
 
-            fn config() -> $crate::machines::Config {
+            fn config(&self) -> $crate::machines::Config {
                 $name::config()
             }
         }

@@ -2,6 +2,7 @@
 
 #[path = "../../../../examples/sequencer/chain.rs"]
 mod chain;
+mod custody;
 mod faults;
 mod pauses;
 mod rates;
@@ -27,6 +28,8 @@ pub(crate) enum Case {
     Faults,
     /// How long a member with a million accounts answers nothing while it saves them
     Pauses,
+    /// What timers, replies between shards and a panic cost on three servers
+    Custody,
     /// How fast the simulation runs the example's sequencer
     Simulation,
     #[command(hide = true)]
@@ -42,6 +45,7 @@ pub(crate) enum Case {
 pub(crate) enum Machine {
     Table,
     Sums,
+    Books,
     Chain1,
     Chain2,
 }
@@ -54,12 +58,14 @@ impl Case {
             Self::Scaling => runtime.block_on(scaling::measure()),
             Self::Faults => runtime.block_on(faults::measure()),
             Self::Pauses => runtime.block_on(pauses::measure()),
+            Self::Custody => runtime.block_on(custody::measure()),
             Self::Simulation => simulation::measure(),
             Self::Server { machine, placement } => {
                 let builder = placement.builder().with_role(Role::Server { copies: 3 });
                 let member = async |network: &Network| match machine {
                     Machine::Table => rates::member(network).await,
                     Machine::Sums => scaling::member(network).await,
+                    Machine::Books => custody::member(network).await,
                     Machine::Chain1 => faults::member::<1>(network).await,
                     Machine::Chain2 => faults::member::<2>(network).await,
                 };

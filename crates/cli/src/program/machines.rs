@@ -2,12 +2,7 @@
 
 use {
     crate::{failure::Failure, session, terminal::text::safe},
-    core::{
-        any::{Any, TypeId},
-        convert::Infallible,
-        future::pending,
-        str::FromStr,
-    },
+    core::{any::Any, convert::Infallible, future::pending, str::FromStr},
     mosaik::{
         Network,
         futures::future::{LocalBoxFuture, join_all},
@@ -16,33 +11,26 @@ use {
     },
 };
 
-/// Each function gives a new member one of its leader's tasks.
-type Leading<M> = Vec<Box<dyn Fn(&Member<M>) + Send>>;
+/// Gives a new member one of its leader's tasks. Returns `false` if the member has another type.
+type Leading = Box<dyn Fn(&dyn Any) -> bool + Send>;
 
-/// Opens members of one machine, whose type the program's list does not know.
-trait Factory: Any + Send {
-    /// Returns a future that owns the member, and [watches](watch) it.
-    fn open(
-        &self,
-        network: &Network,
-        name: &str,
-        config: &Config,
-    ) -> Result<LocalBoxFuture<'static, ()>, Error>;
-}
+/// Opens a member of one type, and returns a future that owns the member and [watches](watch) it.
+type Open = fn(&Network, &Resolved<'_>) -> Result<LocalBoxFuture<'static, ()>, Error>;
 
-impl<M: Machine> Factory for Leading<M> {
-    fn open(
-        &self,
-        network: &Network,
-        name: &str,
-        config: &Config,
-    ) -> Result<LocalBoxFuture<'static, ()>, Error> {
-        let member = Member::with_config(network, name, config)?;
-        for start in self {
-            start(&member);
-        }
-        Ok(Box::pin(watch(member)))
+fn open<M: Machine>(
+    network: &Network,
+    machine: &Resolved<'_>,
+) -> Result<LocalBoxFuture<'static, ()>, Error> {
+    let member = Member::<M>::with_config(network, &machine.name, &machine.config)?;
+    if !machine
+        .declarations
+        .iter()
+        .all(|declared| (declared.leading)(&member))
+    {
+        let why = "the program has two machines of this name";
+        return Err(Error::Invalid(why.to_owned()));
     }
+    Ok(Box::pin(watch(member)))
 }
 
 /// Logs why `member` has stopped. Its other shards keep running, so only a drop ends this future.
@@ -65,10 +53,16 @@ async fn watch<M: Machine>(member: Member<M>) {
 
 /// A declaration's expressions can read the environment, so only `server` evaluates them.
 struct Declared {
-    declaration: TypeId,
-    name: fn() -> String,
-    config: fn() -> Config,
-    factory: Box<dyn Factory>,
+    evaluate: Box<dyn Fn() -> (String, Config) + Send>,
+    open: Open,
+    leading: Leading,
+}
+
+/// A machine with its final settings, and each declaration of its name.
+struct Resolved<'a> {
+    name: String,
+    config: Config,
+    declarations: Vec<&'a Declared>,
 }
 
 #[derive(Default)]
@@ -79,38 +73,41 @@ impl Machines {
         self.0.is_empty()
     }
 
-    /// Adds a machine unless it is there already, and returns its leader's tasks.
-    pub(super) fn add<M: Machine, D: Declaration<M>>(&mut self) -> &mut Leading<M> {
-        let declaration = TypeId::of::<(M, D)>();
-        let mut known = self.0.iter();
-        let known = known.position(|machine| machine.declaration == declaration);
-        let index = known.unwrap_or_else(|| {
-            self.0.push(Declared {
-                declaration,
-                name: D::name,
-                config: D::config,
-                factory: Box::new(Leading::<M>::new()),
-            });
-            self.0.len() - 1
+    /// Adds a machine, and a function that is called with each of its members.
+    pub(super) fn add<M: Machine>(
+        &mut self,
+        declaration: impl Declaration<M>,
+        prepare: impl Fn(&Member<M>) + Send + 'static,
+    ) {
+        self.0.push(Declared {
+            evaluate: Box::new(move || (declaration.name(), declaration.config())),
+            open: open::<M>,
+            leading: Box::new(move |member| member.downcast_ref().map(&prepare).is_some()),
         });
-        let factory: &mut dyn Any = &mut *self.0[index].factory;
-        factory.downcast_mut().expect("the id includes `M`")
     }
 
     /// Evaluates the names and settings, and adds the operator's `skips` to them.
     pub(crate) fn configure(&self, skips: &[Skip]) -> Result<Configured<'_>, Failure> {
-        let (mut machines, mut shards) = (Vec::new(), Vec::new());
+        let (mut machines, mut shards) = (Vec::<Resolved<'_>>::new(), Vec::new());
         for declared in &self.0 {
-            let (name, config) = ((declared.name)(), (declared.config)());
+            let (name, config) = (declared.evaluate)();
+            if let Some(known) = machines.iter_mut().find(|known| known.name == name) {
+                known.declarations.push(declared);
+                continue;
+            }
             let count = config.shards().map_err(|why| cannot_open(&name, &why))?;
             shards.push((name.clone(), count));
-            machines.push((name, config, &*declared.factory));
+            machines.push(Resolved {
+                name,
+                config,
+                declarations: vec![declared],
+            });
         }
         for skip in skips {
             let (index, shard) = skip.find(&shards).map_err(|why| {
                 Failure::usage(format!("--skip {}:{}: {why}", skip.group, skip.position))
             })?;
-            let config = &mut machines[index].1;
+            let config = &mut machines[index].config;
             *config = config.clone().with_skipped_command(shard, skip.position);
         }
         Ok(Configured(machines))
@@ -122,7 +119,7 @@ fn cannot_open(name: &str, why: &Error) -> Failure {
 }
 
 /// The machines with their names and final settings.
-pub(crate) struct Configured<'a>(Vec<(String, Config, &'a dyn Factory)>);
+pub(crate) struct Configured<'a>(Vec<Resolved<'a>>);
 
 impl Configured<'_> {
     /// Starts a member of each machine. The members run until the returned future is dropped.
@@ -130,9 +127,9 @@ impl Configured<'_> {
         &self,
         network: &Network,
     ) -> Result<LocalBoxFuture<'static, Infallible>, Failure> {
-        let members = self.0.iter().map(|(name, config, factory)| {
-            let opened = factory.open(network, name, config);
-            opened.map_err(|why| cannot_open(name, &why))
+        let members = self.0.iter().map(|machine| {
+            let opened = (machine.declarations[0].open)(network, machine);
+            opened.map_err(|why| cannot_open(&machine.name, &why))
         });
         let members: Vec<_> = members.collect::<Result<_, _>>()?;
         Ok(Box::pin(async {

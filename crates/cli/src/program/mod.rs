@@ -53,12 +53,12 @@ impl Program {
         Self::default()
     }
 
-    /// Makes each server a member of a machine that [`mosaik::machine!`] has declared.
+    /// Makes each server a member of a machine that [`mosaik::machine!`] or a deployment has declared.
     ///
     /// A server does not start if the machine's name or settings are invalid. If a member stops
     /// later, its server logs the cause and becomes unready, but keeps serving its other objects.
-    pub fn machine<M: Machine, D: Declaration<M>>(mut self, _declaration: D) -> Self {
-        self.machines.add::<M, D>();
+    pub fn machine<M: Machine, D: Declaration<M>>(mut self, declaration: D) -> Self {
+        self.machines.add(declaration, |_| {});
         self
     }
 
@@ -66,7 +66,7 @@ impl Program {
     /// its shards, as [`Member::while_leading`](mosaik::machines::Member::while_leading) does.
     pub fn leading<M, D, F, E>(
         mut self,
-        _declaration: D,
+        declaration: D,
         task: impl FnMut(Term<M>) -> F + Clone + Send + 'static,
     ) -> Self
     where
@@ -75,9 +75,9 @@ impl Program {
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: Display,
     {
-        self.machines
-            .add::<M, D>()
-            .push(Box::new(move |member| member.while_leading(task.clone())));
+        self.machines.add(declaration, move |member| {
+            member.while_leading(task.clone())
+        });
         self
     }
 

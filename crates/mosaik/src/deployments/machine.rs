@@ -7,7 +7,7 @@ use {
         fingerprint::Fingerprint,
         surface::{Item, each},
     },
-    crate::machines::{Client, ClientOf, Config, Error, Machine, Member},
+    crate::machines::{ClientOf, Config, Declaration, Error, Machine, Member},
     core::marker::PhantomData,
     mosaik_node::Network,
     mosaik_peers::util::{impl_debug, prefix},
@@ -75,6 +75,16 @@ impl<M: Machine> DeployedMachine<M> {
 
     /// Opens a client, which holds no replica.
     pub fn client(&self, network: &Network) -> ClientOf<M> {
-        Client::with_config(network, &self.name, &self.config)
+        ClientOf::<M>::with_config(network, &self.name, &self.config).with_keys_of::<M>()
+    }
+}
+
+impl<M: Machine> Declaration<M> for DeployedMachine<M> {
+    fn name(&self) -> String {
+        self.name.clone()
+    }
+
+    fn config(&self) -> Config {
+        self.config.clone()
     }
 }

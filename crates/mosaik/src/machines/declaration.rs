@@ -2,15 +2,16 @@
 
 use super::{Config, Machine};
 
-/// Names a machine of the type `M`, and has its settings. [`machine!`](crate::machine) implements
-/// this trait, so that generic code such as `mosaik_cli::Program` can open the machine.
+/// Names a machine of the type `M`, and has its settings. [`machine!`](crate::machine) and
+/// [deployments](crate::deployments::DeployedMachine) implement this trait, so that generic code
+/// such as `mosaik_cli::Program` can open the machine.
 // `M` is no associated type, because a public declaration could not have a private one.
-pub trait Declaration<M: Machine>: 'static {
+pub trait Declaration<M: Machine>: Send + 'static {
     /// Returns the machine's name.
-    fn name() -> String;
+    fn name(&self) -> String;
 
     /// Returns the machine's settings.
-    fn config() -> Config;
+    fn config(&self) -> Config;
 }
 
 #[cfg(test)]
@@ -41,9 +42,9 @@ mod tests {
 
     #[test]
     fn a_declaration_may_have_a_private_machine_and_a_computed_name() {
-        fn read<M: Machine, D: Declaration<M>>(_: D) -> (String, u32) {
-            (D::name(), D::config().shards().unwrap())
+        fn read<M: Machine, D: Declaration<M>>(declaration: &D) -> (String, u32) {
+            (declaration.name(), declaration.config().shards().unwrap())
         }
-        assert_eq!(read(Regional), ("bank-7".to_owned(), 4));
+        assert_eq!(read(&Regional), ("bank-7".to_owned(), 4));
     }
 }

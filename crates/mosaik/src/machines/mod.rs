@@ -1,11 +1,11 @@
-//! Machines: a program's own replicated state, with versions, clients, outputs and a leader's task.
+//! Machines: a program's own replicated state, with versions, shards, timers and outputs.
 //!
 //! The program implements [`Machine`] for a serde type, and names it with
 //! [`machine!`](crate::machine). Each [`Member`] holds a replica. A [`Client`] executes commands
 //! and queries without one, and [`Outputs`] follows what the commands emit. A later build raises
 //! [`Machine::VERSION`], replaces the members one by one, and [activates](Client::activate) its
-//! rules. A machine can run as several [shards](Config::with_shards), which [send](Context::send)
-//! each other commands.
+//! rules. A machine can run as several [shards](Config::with_shards), which [call](Context::call)
+//! each other, and it can set [timers](Context::at).
 //!
 //! ```
 //! use mosaik::machines::{Context, Machine};

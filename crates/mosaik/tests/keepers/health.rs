@@ -173,7 +173,7 @@ async fn a_stuck_command_makes_its_server_unready_until_it_returns_and_never_blo
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_panics_message_reaches_operators_in_one_line_for_all_shards_but_no_client() {
-    let (_site, server, client) = one_server().await;
+    let (site, server, client) = one_server().await;
     let _member = open(&server, 2).await;
     let vault = ClientOf::<Vault>::new(&client, "vault");
     let shards = succeeds("the shards", vault.shards()).await;
@@ -195,6 +195,16 @@ async fn a_panics_message_reaches_operators_in_one_line_for_all_shards_but_no_cl
     assert!(paused.is_error && paused.kind == "paused shard");
     assert!(paused.remedy.contains("--skip vault/1:") && paused.panic_message == SECRET);
     is_refused(&server, &shards[1], "has no caller").await;
+
+    let (_, order) = paused.remedy.split_once("--skip vault/1:").unwrap();
+    let position = order.split(|symbol: char| !symbol.is_ascii_digit()).next();
+    let config = Config::default().with_shards(2);
+    let config = config.with_skipped_command(1, position.unwrap().parse().unwrap());
+    server.stop().await;
+    let server = launch(site.keeper("a", 1)).await;
+    let member = Member::<Vault>::with_config(&server.node, "vault", &config).unwrap();
+    succeeds("online after the skip", member.online()).await;
+    ready(&server.node).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

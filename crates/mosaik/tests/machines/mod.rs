@@ -3,11 +3,13 @@
 pub mod bank;
 mod clients;
 pub mod converting;
+mod effects;
 pub mod large;
 mod leaders;
 mod outputs;
 pub mod payer;
 pub mod shards;
+mod slow;
 pub mod tally;
 #[cfg(target_os = "linux")]
 mod upgrades;

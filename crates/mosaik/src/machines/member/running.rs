@@ -4,8 +4,9 @@ use {
     super::{
         duties,
         exchange::{self, Exchange},
-        export, health,
+        export,
         feed::Feed,
+        health,
         host::Host,
         joining::Joining,
         leading, load, predecessor,

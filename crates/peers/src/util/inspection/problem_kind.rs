@@ -190,7 +190,7 @@ kinds! {
         }
         LOST_COMMANDS = "lost commands" {
             severity: "error",
-            meaning: "A shard has [gone back](machines.md#when-a-shard-goes-back) to an earlier \
+            meaning: "A shard has [gone back](operating-machines.md#when-a-shard-goes-back) to an earlier \
                 state, so a command between two shards has taken effect on only one side.",
             remedy: "Restore all shards from one backup, or run `mosaik machine accept-loss`.",
         }
@@ -336,7 +336,7 @@ kinds! {
             severity: "error",
             meaning: "Members have different states after the same commands. A member's state is \
                 damaged, or the state machine is not \
-                [deterministic](machines.md#digests).",
+                [deterministic](operating-machines.md#digests).",
             remedy: "Follow the remedy in the message.",
         }
         FORKED_GROUP = "forked group" {
