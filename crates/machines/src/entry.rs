@@ -101,10 +101,7 @@ pub enum Entry {
     },
     /// Bars these members from serving until their next statements, so that a skip need not wait
     /// for them.
-    Absent {
-        era: u64,
-        members: Vec<Digest>,
-    },
+    Absent(Vec<Digest>),
     /// Says that a process has panicked at a command, and so has shown nobody an effect of it.
     Panicked {
         era: u64,
@@ -118,8 +115,14 @@ pub enum Entry {
     },
 }
 
-/// A member, and one of its processes.
-pub(crate) type Process = (Digest, u64);
+/// A member, and one of its operating system's processes.
+pub(crate) type Process = (Digest, u32);
+
+/// Returns the process of a replica, whose number it shares with the earlier replicas there. Those
+/// have had the same build, so one report stands for all of them.
+pub(crate) const fn process_of(member: Digest, replica: u64) -> Process {
+    (member, replica as u32)
+}
 
 /// A command that has panicked.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -76,7 +76,7 @@ impl Program {
         E: Display,
     {
         self.machines.add(declaration, move |member| {
-            member.while_leading(task.clone())
+            member.while_leading(task.clone());
         });
         self
     }

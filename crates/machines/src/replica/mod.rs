@@ -33,7 +33,7 @@ pub use {
 use {
     crate::{
         Build, Error, Frozen, Link, NamedPage, Shard, Stopped, Types,
-        entry::{Encoded, Entry, Reply},
+        entry::{Encoded, Entry, Reply, process_of},
         fingerprint::mix,
         messages::Exchange,
         named::Named,
@@ -135,7 +135,8 @@ impl fmt::Debug for Replica {
 }
 
 impl Replica {
-    /// Creates an empty replica for the node `member`. `process` must differ at each start.
+    /// Creates an empty replica for the node `member`. `process` must differ for each replica.
+    /// Its lower half may stay the same within one process of the operating system.
     pub fn new(build: Build, member: Digest, process: u64, name: &str) -> Self {
         Self {
             ledger: Ledger::default(),
@@ -268,7 +269,6 @@ impl Replica {
             | Entry::Tick { era, .. }
             | Entry::Resume { era, .. }
             | Entry::Published { era, .. }
-            | Entry::Absent { era, .. }
             | Entry::Panicked { era, .. }
             | Entry::Skip { era, .. }
                 if era != ledger.era && !planted("ignores-eras") =>
@@ -276,7 +276,7 @@ impl Replica {
                 return Ok(Reply::Stale);
             }
             Entry::Statement(statement) => {
-                let process = (statement.member, statement.process);
+                let process = process_of(statement.member, statement.process);
                 ledger.skips.note_statement(process, ledger.index);
                 ledger.versions.note(statement, ledger.index);
                 self.note_own_statement();
@@ -348,7 +348,11 @@ impl Replica {
                 lineage, has_tasks, ..
             } => (ledger.lineage, ledger.has_tasks) = (Some(lineage), has_tasks),
             Entry::Published { name, link, .. } => ledger.named.remove_upto(&name, link),
-            Entry::Absent { members, .. } => ledger.skips.absent.extend(members),
+            Entry::Absent(members) => {
+                let (absent, versions) = (&mut ledger.skips.absent, &ledger.versions);
+                absent.extend(members);
+                absent.retain(|member| versions.statement(member).is_some());
+            }
         }
         Ok(Reply::Done)
     }

@@ -12,7 +12,7 @@ use {
     super::{Caller, Place, Replica, View, command::Witness},
     crate::{
         Entry, Skipped, Stopped,
-        entry::{Failure, Process},
+        entry::{Failure, Process, process_of},
         panics::Panic,
         planted,
     },
@@ -178,8 +178,7 @@ impl Replica {
         let is_absent =
             |member: &Digest| *member != self.own.member && !view.peers.contains(member);
         let members: Vec<_> = members.filter(is_absent).collect();
-        let era = self.ledger.era;
-        (!members.is_empty()).then_some(Entry::Absent { era, members })
+        (!members.is_empty()).then_some(Entry::Absent(members))
     }
 
     /// Pauses at a command, which has not run if there is no `panic`.
@@ -233,7 +232,7 @@ impl Replica {
     /// Returns what a paused member has yet to propose.
     pub(super) fn report(&self, paused: &Paused) -> Option<Entry> {
         let (skips, era, position) = (&self.ledger.skips, self.ledger.era, paused.position());
-        let process = (self.own.member, self.own.process);
+        let process = process_of(self.own.member, self.own.process);
         if index_of(position) <= skips.settled {
             None
         } else if paused.is_ordered {
@@ -307,8 +306,8 @@ impl Replica {
         ledger.skips.count += 1;
         ledger.skips.last = Some(skip);
         ledger.audit.note_change(position);
-        // Otherwise each restart would panic and go back again.
-        self.own.compactions += 1;
+        // A snapshot spares each restart the panic. Without servers, it would keep forks apart.
+        self.own.compactions += u64::from(ledger.lineage.is_some());
         self.take_checkpoint()
     }
 }

@@ -90,9 +90,11 @@ impl Replica {
         let due_ms = self.next_timer_ms()?;
         let is_due = view.time_ms >= due_ms;
         let is_needed = match clocks.readings.get(&member) {
-            // One tick was not enough for all timers, or the log's time was behind.
+            // One tick was not enough for all timers, the log's time was behind, or a voter whose
+            // tick is missing has left.
             Some(own) if own.clock_ms >= due_ms => {
-                is_due && view.leads.is_some() && clocks.agreed_ms() >= due_ms
+                let has_other_voters = clocks.voters != view.voters.len();
+                is_due && view.leads.is_some() && (clocks.agreed_ms() >= due_ms || has_other_voters)
             }
             own => is_due || clocks.latest_claim(due_ms) > own.map(|own| own.index),
         };

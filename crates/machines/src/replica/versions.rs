@@ -3,7 +3,7 @@
 use {
     crate::{
         Error, Types,
-        entry::{Process, Statement},
+        entry::{Process, Statement, process_of},
         planted,
     },
     mosaik_primitives::{Digest, ShortFmtExt},
@@ -12,8 +12,8 @@ use {
 };
 
 pub(super) const MAX_NAME_CHARS: usize = 64;
-/// Beyond this many members, the oldest statement is forgotten.
-const MAX_STATEMENTS: usize = 64;
+/// Beyond this many members, the oldest statement is forgotten. No group has more at once.
+const MAX_STATEMENTS: usize = 1_024;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Versions {
@@ -54,7 +54,7 @@ impl Versions {
     /// Returns the process that has made each member's latest statement.
     pub(super) fn processes(&self) -> impl Iterator<Item = Process> {
         let statements = self.statements.values();
-        statements.map(|(_, statement)| (statement.member, statement.process))
+        statements.map(|(_, statement)| process_of(statement.member, statement.process))
     }
 
     /// Returns the index and the roll call of a member's statement, if `process` has made it.

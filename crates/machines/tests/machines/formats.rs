@@ -34,7 +34,7 @@ const OF_SHARDS: [(&str, u64); 3] = [
 ];
 
 const OF_TIMERS_AND_PANICS: [(&str, u64); 7] = [
-    ("absent", 0x7c82_503b_e6b7_7437),
+    ("absent", 0xff19_0312_a386_10fc),
     ("panicked", 0xaa10_95dd_e3e2_121c),
     ("published", 0x83b0_d06c_52de_60ab),
     ("resume", 0x5f94_487a_d43b_fde4),
@@ -62,7 +62,7 @@ const fn kind(entry: &Entry) -> &'static str {
         Entry::Tick { .. } => "tick",
         Entry::Resume { .. } => "resume",
         Entry::Published { .. } => "published",
-        Entry::Absent { .. } => "absent",
+        Entry::Absent(_) => "absent",
         Entry::Panicked { .. } => "panicked",
         Entry::Skip { .. } => "skip",
     }

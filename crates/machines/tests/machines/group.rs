@@ -51,7 +51,7 @@ pub(crate) struct Group {
     pub(crate) log: Vec<(Entry, Place)>,
     members: Vec<Member>,
     /// The first members vote. Member 0 leads.
-    voters: usize,
+    pub(crate) voters: usize,
     pub(crate) term: u64,
     pub(crate) now: Duration,
     pub(crate) has_topic: bool,

@@ -151,6 +151,22 @@ pub(crate) fn a_skip_does_not_wait_for_an_absent_member_which_answers_nobody() {
 }
 
 #[test]
+fn a_skip_does_not_wait_for_the_process_before_a_restart_that_was_announced() {
+    let mut group = launched(&[]);
+    group.start(2, build::<Broken>(), None, None);
+    group.append(Entry::Absent(vec![id(2)]));
+    submit(&mut group, 20, &[Add(9)]);
+    group.settle();
+    assert_eq!(states(&group), [Some(1); 3]);
+}
+
+#[test]
+fn a_hundred_members_serve_and_become_idle() {
+    let mut group = Group::of::<Broken>(100);
+    assert!((0..100).all(|member| group.serves(member) && !group.do_duties(member)));
+}
+
+#[test]
 pub(crate) fn a_process_that_starts_in_a_pause_must_report_too() {
     let mut group = launched(&[]);
     submit(&mut group, 20, &[Add(9)]);

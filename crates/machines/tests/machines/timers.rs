@@ -98,6 +98,17 @@ pub(crate) fn a_timer_waits_for_a_slow_leader_which_learns_of_its_clock() {
     assert_eq!(state_at(&mut group, DUE_MS + 60_000), 1);
 }
 
+#[test]
+fn timers_run_after_the_voter_whose_tick_is_missing_has_left() {
+    let mut group = launched();
+    group.now = Duration::from_millis(DUE_MS);
+    group.do_duties(0);
+    assert_eq!(group.query(0, 0), Ok(0));
+    group.voters = 1;
+    group.do_duties(0);
+    assert_eq!(group.query(0, 0), Ok(1));
+}
+
 fn bills(count: u32) -> Command {
     Command::Emit("bills".to_owned(), count)
 }

@@ -153,6 +153,7 @@ async fn a_panic_costs_only_its_command_even_while_a_member_is_down() {
         if round == 0 {
             let follows = |(_, member): &(_, Member<_>)| member.status().role != Role::Leader;
             let (node, _member) = members.remove(members.iter().rposition(follows).unwrap());
+            let closed = node.local().id();
             node.close().await;
             let leader = members.iter().find(|member| !follows(member)).unwrap();
             until("the leader notices", || {
@@ -160,7 +161,7 @@ async fn a_panic_costs_only_its_command_even_while_a_member_is_down() {
                     .1
                     .status()
                     .voters()
-                    .all(|voter| voter.peer != node.local().id())
+                    .all(|voter| voter.peer != closed)
             })
             .await;
         }

@@ -9,7 +9,7 @@ use {
     core::{pin::pin, time::Duration},
     futures::future::join_all,
     mosaik_groups::{Consistency, Groups, sweep::Scope},
-    mosaik_machines::{Status, Timers, View},
+    mosaik_machines::{Entry, Status, Timers, View},
     mosaik_node::cluster::Keeper,
     mosaik_peers::util::inspection::{node, problem_kind},
     mosaik_topics::wire::unix_ms,
@@ -23,6 +23,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_TIMER_SLEEP: Duration = Duration::from_mins(1);
 /// How long a paused leader waits for the other members' reports, before it hands over.
 const PAUSE_PATIENCE: Duration = Duration::from_secs(2);
+/// How long the log stays after a skip. A lagging member would otherwise need a snapshot, which
+/// nobody offers during the next pause.
+const SKIP_COMPACTION_DELAY: Duration = Duration::from_secs(10);
 /// How long a dispute lasts before it is reported. A shorter one is only waiting for another vote.
 const DISPUTE_REPORT_DELAY: Duration = Duration::from_secs(3);
 
@@ -38,6 +41,14 @@ pub(super) async fn propose(host: Host, first: Host, keeper: Option<Weak<Keeper>
             .filter(|_| first.group.shared().is_dormant());
         keeper.is_some_and(|keeper| keeper.has_first_shard(first.group.id(), host.shard.count))
     };
+    // The log may list this member's previous process, whose report a skip would wait for. The
+    // replica can replace that statement only once it has replayed its log.
+    if host.marker.is_empty() {
+        host.group.when().online().await;
+        let absence = Entry::Absent(vec![node(&host.group.local_id())]);
+        // After a failure, the statement has the same effect.
+        let _ = host.propose(&absence).await;
+    }
     let (started, mut timers) = (Instant::now(), Timers::default());
     let mut status = host.status.clone();
     let mut leadership = host.group.shared().leadership.subscribe();
@@ -124,12 +135,18 @@ pub(super) async fn hand_over(host: Host) {
 
 #[mosaik_macros::precompiled]
 pub(super) async fn compact(host: Host, groups: Groups) {
-    let (mut status, mut done) = (host.status.clone(), 0);
+    let (mut status, mut done, mut skips) = (host.status.clone(), 0, 0);
     loop {
         let due = status.wait_for(|status| status.compactions != done && status.serving().is_ok());
-        let Ok(compactions) = due.await.map(|status| status.compactions) else {
+        let due = due.await.map(|status| (status.compactions, status.skips));
+        let Ok((compactions, skipped)) = due else {
             return;
         };
+        if core::mem::replace(&mut skips, skipped) != skipped {
+            sleep(SKIP_COMPACTION_DELAY).await;
+            skips = host.status.borrow().skips;
+            continue;
+        }
         let Some(group) = groups
             .overview_of(&Scope::Only([*host.group.id()].into()))
             .pop()

@@ -71,8 +71,10 @@ impl Joining<'_> {
         let skipped = skipped.filter(|(index, _)| *index == shard.index);
         let skipped: Vec<_> = skipped.map(|(_, position)| *position).collect();
         let penalty = published.penalty.clone();
+        let process = random_u64() as u32;
         let adapter = move || {
-            let replica = Replica::new(own.clone(), member, random_u64(), &label)
+            let number = random_u64() << 32 | u64::from(process);
+            let replica = Replica::new(own.clone(), member, number, &label)
                 .of_shard(shard)
                 .with_running(Arc::clone(&running))
                 .skipping(skipped.clone())
