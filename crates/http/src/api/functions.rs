@@ -55,10 +55,14 @@ pub(crate) fn offered(context: &Context, services: &Services) -> BTreeSet<Digest
         .collect()
 }
 
-/// Returns whether any other node serves a function with this name and without ticket rules.
+/// Returns whether any node, including this one, serves a function with this name and without ticket rules.
 pub(crate) fn is_offered(context: &Context, name: &str) -> bool {
     let caller = builder(context, name.into(), &Services::Any, 0).build();
-    offered(context, &Services::Any).contains(caller.function_id())
+    let (id, own) = (
+        caller.function_id(),
+        context.caller.network.discovery().me(),
+    );
+    own.functions().contains(id) || offered(context, &Services::Any).contains(id)
 }
 
 /// Ticket rules are part of a function's id. The first variant has none. The others have one of the gateway's

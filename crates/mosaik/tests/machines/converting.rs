@@ -5,7 +5,7 @@ use {
     crate::support::{network_id, node, node_knowing, on_disk, succeeds, unpacked, until, within},
     mosaik::{
         Network, Strong,
-        groups::{ConsensusConfig, Halted, PanicPolicy},
+        groups::{ConsensusConfig, PanicPolicy},
         machines::{Config, Context, Error, Machine, Member},
     },
     serde::{Deserialize, Serialize},
@@ -91,7 +91,7 @@ async fn a_released_group_becomes_a_machine_once_all_voters_can_follow() {
 
 // Guarantees: M3
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_panic_stops_a_converted_group_that_used_to_skip_them() {
+async fn a_panic_is_undone_in_a_converted_group_that_used_to_keep_its_effects() {
     let node = node(network_id()).await;
     let skipping = ConsensusConfig::builder().with_panic_policy(PanicPolicy::Skip);
     let group = tally::group(&node).with_consensus_config(skipping.build().unwrap());
@@ -107,7 +107,8 @@ async fn a_panic_stops_a_converted_group_that_used_to_skip_them() {
     let member = member.unwrap();
     within("online", member.when().online()).await;
     succeeds("the conversion", member.convert()).await;
-    drop(member.execute(u64::MAX).send());
-    let why = within("the member stops", member.stopped()).await;
-    assert!(matches!(why, Halted::Panicked { .. }), "{why}");
+    let total = succeeds("a command", member.execute(1).send()).await;
+    let error = member.execute(u64::MAX).await.unwrap_err();
+    assert!(matches!(error, Error::Skipped { .. }), "{error}");
+    assert_eq!(member.execute(1).await, Ok(total + 1));
 }

@@ -157,11 +157,7 @@ async fn a_panic_costs_only_its_command_even_while_a_member_is_down() {
             node.close().await;
             let leader = members.iter().find(|member| !follows(member)).unwrap();
             until("the leader notices", || {
-                leader
-                    .1
-                    .status()
-                    .voters()
-                    .all(|voter| voter.peer != closed)
+                leader.1.status().voters().all(|voter| voter.peer != closed)
             })
             .await;
         }

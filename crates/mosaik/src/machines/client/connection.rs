@@ -165,7 +165,7 @@ impl Connection {
         let name = &self.name;
         Error::Invalid(match self.shard {
             None => format!(
-                "the machine {name:?} has {count} shards, and gives this request no key; name a key to choose one (--key, or ?key= over HTTP)"
+                "the machine {name:?} has {count} shards; name a key to choose one (--key, or ?key= over HTTP)"
             ),
             Some(shard) => {
                 format!("the request is for {shard}, but the machine {name:?} has {count}")

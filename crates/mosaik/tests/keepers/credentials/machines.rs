@@ -110,6 +110,7 @@ async fn one_grant_lets_a_service_read_the_outputs_of_every_shard() {
     succeeds("online", member.online()).await;
     greet_all(&member, 5).await;
     let wallet = network.service("wallet").await;
+    network.grant("wallet", Right::Read, "bank").await;
     let outputs = |index| Outputs::<u64>::of_shard(&wallet, "bank", &config, index).unwrap();
     comes_to(Some(LACKS), async || outputs(1).next().await).await;
     network.grant("wallet", Right::Read, "bank.outputs").await;
