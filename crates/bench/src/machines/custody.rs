@@ -280,7 +280,7 @@ async fn panics(client: &Network) -> Result<()> {
         };
         let ((), longest) = longest_command(&book, panic).await?;
         println!(
-            "others' longest pause for a panic, with a million accounts: {longest:.0?} (goal: 2 s)"
+            "others' longest pause for a panic, with a million accounts: {longest:.2?} (goal: 2 s)"
         );
     }
     culprit.close().await;

@@ -13,10 +13,12 @@ use {
     core::time::Duration,
     mosaik::{
         dynamic::{Shape, Value},
+        futures::future::join_all,
         machines::{Client as Machine, Error, Execute, MAX_COMMAND_BYTES, Types},
         primitives::text,
     },
     std::io::{self, IsTerminal, Write},
+    tokio::time::sleep,
 };
 
 pub(crate) const HELP: &str = "\
@@ -194,7 +196,8 @@ pub(crate) async fn run(command: MachineCommand) -> Result<(), Failure> {
                 .run(async |machine| {
                     let (machine, active) = shard(&machine, key).await?;
                     let query = parse("query", &query, active.query(), json)?;
-                    print(&meanwhile(machine.query(query), "waiting for the answer").await?)
+                    let asked = meanwhile(machine.query(query), "waiting for the answer");
+                    print(&explained(&machine, asked).await?)
                 })
                 .await
         }
@@ -269,6 +272,34 @@ async fn types(machine: &Machine) -> Result<Types, Error> {
     }
 }
 
+/// Returns why a shard does not serve, if one does not.
+async fn obstacle(machine: &Machine) -> Option<String> {
+    let shards = machine.with_timeout(PROGRESS_DELAY).shards().await.ok()?;
+    let answers = join_all(shards.iter().map(Machine::types)).await;
+    answers.into_iter().find_map(|answer| match answer {
+        Err(Error::Unavailable(why)) => Some(why),
+        _ => None,
+    })
+}
+
+/// Awaits a request, which may have no timeout, and says once what may be holding it up.
+async fn explained<T>(machine: &Machine, request: impl Future<Output = T>) -> T {
+    let explain = async {
+        loop {
+            sleep(PROGRESS_DELAY).await;
+            if let Some(why) = obstacle(machine).await {
+                say!("a shard of the machine does not serve: {}", safe(&why));
+                return core::future::pending().await;
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        answer = request => answer,
+        never = explain => never,
+    }
+}
+
 /// Returns the shard that owns `key`, with its active version. Without a key, the machine routes.
 async fn shard(machine: &Machine, key: Option<String>) -> Result<(Machine, Types), Error> {
     let active = types(machine).await?;
@@ -306,7 +337,7 @@ async fn execute(
     };
     let sent = id.into_iter().fold(machine.execute(command), Execute::id);
     let outcome = tokio::select! {
-        outcome = meanwhile(sent.send(), "waiting for the outcome") => outcome,
+        outcome = explained(&machine, meanwhile(sent.send(), "waiting for the outcome")) => outcome,
         () = interrupted() => {
             session::warn(format_args!("the command may have run; {advice}"));
             return Err(Failure::interrupted());

@@ -109,8 +109,11 @@ impl Machine for Visits {
         Some(city)
     }
 
-    fn apply(&mut self, city: String, _: &mut Context<'_, Self>) -> u64 {
+    fn apply(&mut self, city: String, cx: &mut Context<'_, Self>) -> u64 {
         self.0 += 1;
+        if city == "fuse" {
+            cx.at(cx.time(), "fuse", &"boom".to_owned());
+        }
         assert!(city != "boom", "a secret");
         self.0
     }
@@ -332,6 +335,22 @@ fn the_tool_and_a_gateway_follow_a_machines_keys_and_report_a_skipped_command() 
     assert_eq!(skipped["type"], "urn:mosaik:skipped");
     assert_eq!(skipped["has_run"], false);
     assert!(!skipped.to_string().contains("a secret"), "{skipped}");
+
+    // A timer's panic pauses its shard. The tool has no timeout, so it must say why it waits.
+    host.output("machine execute % visits fuse");
+    until("the shard pauses", || {
+        let problems = host.network.inspect().problems;
+        problems
+            .iter()
+            .any(|problem| problem.kind == "paused shard")
+    });
+    for verb in ["execute", "query"] {
+        let line = host.line("admin", &format!("machine {verb} % visits fuse"));
+        let waiting = host.shell.start(&line);
+        waiting.wait_said("the cause", |line| {
+            line.contains("has no caller").then_some(())
+        });
+    }
 }
 
 // Guarantees: R5, W2
