@@ -727,36 +727,78 @@ proptest! {
     fn no_message_crashes_a_member(
         messages in proptest::collection::vec((any_member(), 0u64..5, any_body(), 0u8..4), 1..30),
     ) {
-        for (lineage, mut core) in cores() {
-            let mut now = mosaik_primitives::time::Instant::from_millis(60_000);
-            let mut out = Vec::new();
-            for (from, term, body, kind) in &messages {
-                let lineage = if *kind == 0 { Lineage([8; 32]) } else { lineage };
-                let (from, term, to) = (*from, Term(*term), core.me());
-                let message = Message { lineage, from, to, term, body: body.clone() };
-                now += core::time::Duration::from_millis(u64::from(*kind) * 400);
-                core.handle(now, Input::LinkUp(from.peer), &mut out);
-                let before = core.status();
-                core.handle(now, Input::Receive(message), &mut out);
-                let after = core.status();
-                prop_assert!(after.lineage != before.lineage || after.term >= before.term);
-                prop_assert!(after.lineage != before.lineage || after.commit >= before.commit);
-                for output in std::mem::take(&mut out) {
-                    use mosaik_protocol::consensus::Output;
-                    match output {
-                        Output::Persist { token, .. } => {
-                            core.handle(now, Input::Persisted(token), &mut out);
-                        }
-                        Output::FetchSnapshot { meta, .. } if core.wants_snapshot(meta.last) => {
-                            core.handle(now, Input::SnapshotInstalled(meta.last), &mut out);
-                        }
-                        Output::Send(message) => {
-                            prop_assert_eq!(Message::decode(message.encode()), Ok(message));
-                        }
-                        _ => {}
+        survive(&messages)?;
+    }
+}
+
+/// Gives each core the messages. A message of kind 0 is from another lineage, and the others follow a delay.
+fn survive(messages: &[(Member, u64, Body, u8)]) -> Result<(), TestCaseError> {
+    for (lineage, mut core) in cores() {
+        let mut now = mosaik_primitives::time::Instant::from_millis(60_000);
+        let mut out = Vec::new();
+        for (from, term, body, kind) in messages {
+            let lineage = if *kind == 0 {
+                Lineage([8; 32])
+            } else {
+                lineage
+            };
+            let (from, term, to) = (*from, Term(*term), core.me());
+            let message = Message {
+                lineage,
+                from,
+                to,
+                term,
+                body: body.clone(),
+            };
+            now += core::time::Duration::from_millis(u64::from(*kind) * 400);
+            core.handle(now, Input::LinkUp(from.peer), &mut out);
+            let before = core.status();
+            core.handle(now, Input::Receive(message), &mut out);
+            let after = core.status();
+            prop_assert!(after.lineage != before.lineage || after.term >= before.term);
+            prop_assert!(after.lineage != before.lineage || after.commit >= before.commit);
+            for output in std::mem::take(&mut out) {
+                use mosaik_protocol::consensus::Output;
+                match output {
+                    Output::Persist { token, .. } => {
+                        core.handle(now, Input::Persisted(token), &mut out);
                     }
+                    Output::FetchSnapshot { meta, .. } if core.wants_snapshot(meta.last) => {
+                        core.handle(now, Input::SnapshotInstalled(meta.last), &mut out);
+                    }
+                    Output::Send(message) => {
+                        prop_assert_eq!(Message::decode(message.encode()), Ok(message));
+                    }
+                    _ => {}
                 }
             }
+        }
+    }
+    Ok(())
+}
+
+/// Such a first entry leaves a member without any voter.
+#[test]
+fn no_message_crashes_a_member_whose_first_entry_is_no_membership() {
+    let from = Member {
+        peer: peer(2),
+        incarnation: 1,
+    };
+    let append = Body::Append {
+        prev: Position::ZERO,
+        commit: LogIndex::ZERO,
+        entries: vec![Entry {
+            index: LogIndex(1),
+            term: Term(1),
+            body: EntryBody::Noop.encode(),
+        }],
+    };
+    let mut history = vec![(from, 1, append, 1)];
+    history.extend(vec![(from, 1, Body::Hello(hello()), 3); 4]);
+    for (_, body) in bodies().into_iter().chain(continuation_bodies()) {
+        for kind in [0, 1] {
+            let last = (from, 1, body.clone(), kind);
+            survive(&[&history[..], &[last]].concat()).unwrap();
         }
     }
 }
