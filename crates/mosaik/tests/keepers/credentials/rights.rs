@@ -369,6 +369,15 @@ impl Table<'_> {
             rows!(self, "topics/client/publisher", publisher; "write work manage" => online(); WRITE => cancel("id"););
             rows!(self, "topics/client/publish", publisher.publish(1); WRITE => send(), send_with_receipt(););
             rows!(self, "topics/client/publish", publisher.batch([publisher.publish(1).after(LEASE)]); WRITE => send(), send_with_receipts(););
+            // No service feeds a topic. One that may not even open a publisher lacks a grant first.
+            let may_open = "write work manage".contains(self.right);
+            let feeders = if may_open { "admin" } else { "" };
+            let span = mosaik_topics::state::Span {
+                writer: 0,
+                after: [0; 4],
+                last: [1; 4],
+            };
+            rows!(self, "topics/client/publish", publisher.batch([publisher.publish(1)]); feeders => feed(span););
             rows!(self, "topics/client/reader", topic.reader(Start::First); "read work manage" => online(), locate(Start::Now); "read manage" => next(););
             rows!(self, "topics/client/worker", worker.lock().await; WORK => online(), next(), try_next(), try_next_with_id(Some(mosaik::gateway::LeaseId(mosaik::Digest::random()))););
             rows!(self, "topics/client/worker", topic.worker("of-another-service"); "manage" => online(););
