@@ -73,7 +73,8 @@ fn no_money_appears_or_vanishes_through_faults_panics_and_an_upgrade() -> Result
         .with_rate(40)
         .run_seeds(seeds)?;
     println!("{report:?}");
-    let counts = [report.shard_commands, report.skips, report.outputs];
+    assert!(report.shard_commands > 100, "{report:?}");
+    let counts = [report.skips, report.outputs];
     assert!(!counts.contains(&0), "{report:?}");
     Ok(())
 }
