@@ -262,6 +262,24 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     fn may_compact(&self) -> bool {
         true
     }
+
+    /// Returns the ids of the files that a snapshot of this state needs. Called just before
+    /// [`StateMachine::save`], if that snapshot is for this member's own disk.
+    #[doc(hidden)]
+    fn attachments(&self) -> Vec<u128> {
+        Vec::new()
+    }
+
+    /// Called when another member asks for a snapshot, whose files must then stay for a while.
+    #[doc(hidden)]
+    fn lend_attachments(&self) {}
+
+    /// Returns whether a part of the state cannot be read. The member then keeps its log and its
+    /// vote, and fetches another member's state.
+    #[doc(hidden)]
+    fn has_lost_state(&self) -> bool {
+        false
+    }
 }
 
 /// A machine without state, for groups that only elect a leader.

@@ -339,6 +339,19 @@ kinds! {
                 [deterministic](operating-machines.md#digests).",
             remedy: "Follow the remedy in the message.",
         }
+        DAMAGED_TABLE = "damaged table" {
+            severity: "error",
+            meaning: "A file of a machine's [tables](tables.md#damaged-files) cannot be read. The \
+                member serves nothing until it has copied another member's state.",
+            remedy: "Check the disk, and start the other members. If none has an intact state, \
+                restore a backup.",
+        }
+        NO_ROOM_FOR_ROWS = "no room for rows" {
+            severity: "error",
+            meaning: "A member cannot write the files of a machine's \
+                [tables](tables.md#full-disks), and refuses commands.",
+            remedy: "Free space, or repair the disk. The member keeps trying.",
+        }
         FORKED_GROUP = "forked group" {
             severity: "error",
             meaning: "Two sides accept writes, and do not [merge](merging.md).",
