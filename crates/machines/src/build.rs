@@ -3,10 +3,12 @@
 
 use {
     crate::{
-        Error, Machine, Shard, Stopped, Types, named, planted,
-        program::{Program, Typed},
+        Error, Machine, Shard, Stopped, Types,
+        codec::Codec,
+        named, planted,
+        program::{self, Program},
         requests::{check_commands, route},
-        types::Codec,
+        tables::Binding,
     },
     bytes::Bytes,
     mosaik_primitives::{Datum, shape::Shape},
@@ -22,7 +24,8 @@ pub struct Build {
     pub types: Types,
     /// The names of the outputs' shared topics.
     pub outputs: &'static [&'static str],
-    create: fn(&Types) -> Box<dyn Program>,
+    create: fn(&Types) -> Result<Bytes, Error>,
+    open: Open,
     check: fn(&Types, Shard, &mut [Result<Bytes, Error>]),
     route_command: Route,
     route_query: Route,
@@ -30,6 +33,7 @@ pub struct Build {
     convert_outcome: Convert,
 }
 
+type Open = fn(&[u8], Binding) -> Result<Box<dyn Program>, Stopped>;
 type Route = fn(&Types, &[u8], u32) -> Result<Option<Shard>, Error>;
 type Convert = fn(&Arc<Shape>, &Arc<Shape>, &[u8]) -> Result<Bytes, String>;
 
@@ -47,7 +51,8 @@ impl Build {
         let build = Self {
             oldest: M::OLDEST,
             types: Types::of::<M>()?,
-            create: |types| Box::new(Typed::new(M::default(), types)),
+            create: program::initial_state::<M>,
+            open: program::open::<M>,
             outputs: M::OUTPUTS,
             check: check_commands::<M>,
             route_command: |types, bytes, count| route(types.command(), M::key, bytes, count),
@@ -64,17 +69,24 @@ impl Build {
 
     /// Returns the encoded state of a new machine, in the newest version.
     pub(crate) fn initial_state(&self) -> Result<Bytes, Error> {
-        let saved = (self.create)(&self.types).save();
-        saved.map_err(|why| Error::Invalid(why.to_string()))
+        (self.create)(&self.types)
     }
 
-    /// Returns a machine with this state, which the version `types` has encoded.
-    pub(crate) fn open(&self, types: &Types, state: &[u8]) -> Result<Box<dyn Program>, Stopped> {
-        self.check_runs(types.version())?;
-        let mut program = (self.create)(types);
-        program.adopt(types)?;
-        program.restore(state)?;
-        Ok(program)
+    /// Returns a machine with this state, which the active version of `tables` has encoded.
+    pub(crate) fn open(&self, state: &[u8], tables: Binding) -> Result<Box<dyn Program>, Stopped> {
+        let active = tables.active();
+        self.check_runs(active.version())?;
+        let mut own = self.types.tables().iter();
+        if active.version() == self.types.version()
+            && let Some(new) = own.find(|table| active.table(&table.name).is_none())
+        {
+            return Err(Stopped::Unreadable {
+                version: active.version(),
+                what: "the tables",
+                reason: format!("the new table {:?} needs a new `VERSION`", new.name),
+            });
+        }
+        (self.open)(state, tables)
     }
 
     pub(crate) fn check_runs(&self, needed: u32) -> Result<(), Stopped> {

@@ -1,7 +1,7 @@
 //! [`Context`]: what a machine knows about a command, and the effects that it can have.
 
 use {
-    crate::{Machine, Shard, types::Codec},
+    crate::{Machine, Shard, codec::Codec},
     bytes::Bytes,
     core::{fmt, time::Duration},
     mosaik_primitives::Datum,

@@ -113,6 +113,8 @@ pub enum Entry {
         era: u64,
         position: u64,
     },
+    /// Rewrites the tables' files without the rows that have been replaced or removed.
+    Purge,
 }
 
 /// A member, and one of its operating system's processes.

@@ -6,6 +6,7 @@
 //! hashes, so they must never change.
 
 use {
+    crate::tables::UNLISTED,
     core::{any::type_name, fmt},
     mosaik_primitives::{
         Datum,
@@ -25,6 +26,8 @@ pub(crate) struct Fingerprint {
     pub(crate) depth: u32,
     /// The names of the fields that the shape lacks.
     pub(crate) ignored: Vec<&'static str>,
+    /// Whether the value contains a table that its machine has not listed.
+    pub(crate) has_unlisted_table: bool,
 }
 
 /// Hashes `value`. Fails if it has a variant or a number that `shape` cannot express.
@@ -39,6 +42,7 @@ pub(crate) fn fingerprint<D: Datum>(value: &D, shape: &Shape) -> Result<Fingerpr
         depth: 0,
         max_depth: 0,
         ignored: Vec::new(),
+        has_unlisted_table: false,
     };
     value.inspect(&mut hasher).map_err(|misfit| misfit.0)?;
     Ok(Fingerprint {
@@ -47,6 +51,7 @@ pub(crate) fn fingerprint<D: Datum>(value: &D, shape: &Shape) -> Result<Fingerpr
         bytes: hasher.size,
         depth: hasher.max_depth,
         ignored: hasher.ignored,
+        has_unlisted_table: hasher.has_unlisted_table,
     })
 }
 
@@ -109,6 +114,7 @@ struct Hasher<'s> {
     depth: u32,
     max_depth: u32,
     ignored: Vec<&'static str>,
+    has_unlisted_table: bool,
 }
 
 impl<'s> Hasher<'s> {
@@ -346,7 +352,12 @@ impl<'h, 's> Serializer for &'h mut Hasher<'s> {
         self.variant(name).map(drop)
     }
 
-    fn serialize_newtype_struct<T: ?Sized + Serialize>(self, _: &'static str, value: &T) -> Hashed {
+    fn serialize_newtype_struct<T: ?Sized + Serialize>(
+        self,
+        name: &'static str,
+        value: &T,
+    ) -> Hashed {
+        self.has_unlisted_table |= name == UNLISTED;
         self.type_name = type_name::<T>();
         value.serialize(self)
     }

@@ -1,5 +1,5 @@
-//! The rules of mosaik's state machines: versions, digests, sessions, outputs, shards, timers and
-//! panics (ADRs 63, 69, 79 and 80).
+//! The rules of mosaik's state machines: versions, digests, sessions, outputs, shards, timers,
+//! panics and tables (ADRs 63, 69 and 79 to 81).
 //!
 //! A [`Replica`] wraps a program's [`Machine`], and applies the entries of a group's log to it. The
 //! replica also says which entries its member should propose. Nothing here does I/O or reads a
@@ -9,6 +9,7 @@
 //! in any version. The formats of entries and snapshots are stored, and do not change.
 
 mod build;
+mod codec;
 mod context;
 mod entry;
 mod error;
@@ -17,6 +18,7 @@ mod fingerprint;
 mod machine;
 mod messages;
 mod named;
+mod outline;
 mod outputs;
 mod panics;
 mod program;
@@ -25,6 +27,7 @@ mod requests;
 mod schedule;
 #[cfg(feature = "simulation")]
 pub mod simulation;
+mod tables;
 mod term;
 mod types;
 
@@ -33,6 +36,7 @@ pub use {
     error::{Error, Skipped, Stopped},
     machine::Machine,
     outputs::{InvalidPosition, Position},
+    tables::{AsKey, Key, KeyReader, KeyWriter, Range, RowTooLarge, Table, Tables},
     term::Term,
     types::Types,
 };
@@ -40,6 +44,7 @@ pub use {
 #[doc(hidden)]
 pub use {
     build::Build,
+    codec::Codec,
     entry::{Batch, Encoded, Entry, MAX_COMMAND_BYTES, Order, Origin, Outcomes, Refused, Reply},
     messages::{Delivery, Pair, Pairs, Pending},
     mosaik_state::cluster::{MAX_SHARDS, Shard},
@@ -47,8 +52,8 @@ pub use {
     outputs::{Link, Output, Page, Succession},
     program::Frozen,
     replica::{Caller, Job, Pause, Place, Replica, Skip, Status, Timers, View},
+    tables::{File, Memory, RowPage, Store, Window},
     term::{Boxed, Leader},
-    types::Codec,
 };
 
 use mosaik_state::collections::planted::planted;

@@ -1,7 +1,7 @@
 //! [`Machine`]: the state and the rules that a program writes.
 
 use {
-    crate::{Context, Skipped},
+    crate::{Context, Skipped, Tables},
     serde::{Serialize, de::DeserializeOwned},
 };
 
@@ -87,6 +87,12 @@ pub trait Machine: Default + Serialize + DeserializeOwned + Send + Sync + 'stati
         let _ = (sent, reply, cx);
     }
 
+    /// Lists the state's [`Table`](crate::Table)s, always the same ones. A new table needs a new
+    /// [`VERSION`](Self::VERSION), and so does one that replaces a `BTreeMap`.
+    fn tables(&mut self, all: &mut Tables<'_>) {
+        let _ = all;
+    }
+
     /// Returns named values for the metrics and for `mosaik inspect`. A member calls this about
     /// once a second while the state changes, and applies no commands meanwhile.
     fn gauges(&self) -> Vec<(&'static str, f64)> {
@@ -103,7 +109,8 @@ pub trait Machine: Default + Serialize + DeserializeOwned + Send + Sync + 'stati
     /// Returns a copy of the state, if copying is cheap, as with persistent data structures.
     ///
     /// The member then saves, hashes and queries the copy on another thread. With `None` (the
-    /// default), the member applies no commands while it does any of these.
+    /// default), the member applies no commands while it does any of these. Tables need no copy,
+    /// and a machine that has any answers queries between its commands.
     fn freeze(&self) -> Option<Self> {
         None
     }

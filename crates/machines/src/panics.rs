@@ -3,6 +3,7 @@
 //! Only a panic hook sees the location, so this module adds one in front of the process's own.
 
 use {
+    crate::tables::Interrupted,
     core::{cell::Cell, panic::AssertUnwindSafe},
     serde::{Deserialize, Serialize},
     std::{panic, sync::Once},
@@ -26,11 +27,15 @@ pub(crate) struct Panic {
     pub(crate) message: String,
 }
 
-/// The caller must not use what `code` has changed before a panic.
+/// The caller must not use what `code` has changed before a panic. A table's interruption is no
+/// panic, and is passed on.
 pub(crate) fn catch<T>(code: impl FnOnce() -> T) -> Result<T, Panic> {
     static HOOK: Once = Once::new();
     HOOK.call_once(add_hook);
     panic::catch_unwind(AssertUnwindSafe(code)).map_err(|payload| {
+        if payload.is::<Interrupted>() {
+            panic::resume_unwind(payload);
+        }
         let message = payload.downcast_ref::<String>().map(String::as_str);
         let message = message.or_else(|| payload.downcast_ref::<&str>().copied());
         let cut = |text: &str| text.chars().take(MAX_CHARS).collect();

@@ -3,10 +3,11 @@
 use {
     crate::{
         Context, Error, MAX_OUTPUT_BYTES, Machine, Shard, Skipped, Stopped, Types,
+        codec::Codec,
         context::{Call, Cause, Effect, Hashed},
         fingerprint::Fingerprint,
         requests::{check_key, decode_request, for_request},
-        types::Codec,
+        tables::{self, Binding},
     },
     bytes::Bytes,
     core::{any::Any, fmt},
@@ -48,9 +49,6 @@ impl Frozen {
 
 /// A machine at one version. All values are in that version's shapes.
 pub(crate) trait Program: Send + Sync {
-    /// Changes to the version `types`, without upgrading the state.
-    fn adopt(&mut self, types: &Types) -> Result<(), Stopped>;
-
     fn apply(&mut self, input: Input<'_>, call: Call<'_>) -> Result<Applied, Stopped>;
 
     /// Returns the fingerprint that a command has in the version `types`.
@@ -60,16 +58,18 @@ pub(crate) trait Program: Send + Sync {
 
     fn gauges(&self) -> Vec<(&'static str, f64)>;
 
-    fn upgrade(&mut self, to: u32);
+    /// Upgrades the state to the version `types`.
+    fn upgrade(&mut self, types: &Types) -> Result<(), Stopped>;
 
     fn freeze(&self) -> Option<Box<dyn Program>>;
 
     /// Hashes the state, and checks that the version can express it.
     fn fingerprint(&self) -> Result<Fingerprint, Stopped>;
 
+    /// Encodes the state without the rows of its tables.
     fn save(&self) -> Result<Bytes, Stopped>;
 
-    fn restore(&mut self, state: &[u8]) -> Result<(), Stopped>;
+    fn tables(&self) -> &Binding;
 
     #[cfg_attr(not(feature = "simulation"), expect(dead_code))]
     fn machine(&self) -> &dyn Any;
@@ -98,6 +98,23 @@ impl<M: Machine> Codecs<M> {
         })
     }
 
+    /// Fails unless this build can run with the version's shapes.
+    fn checked(types: &Types) -> Result<Arc<Self>, Stopped> {
+        let codecs = Self::new(types);
+        for (what, checked) in [
+            ("the state", codecs.state.check_reads()),
+            ("the commands", codecs.command.check_reads()),
+            ("the queries", codecs.query.check_reads()),
+            ("the state", codecs.state.check_extends()),
+            ("the commands", codecs.command.check_extends()),
+            ("the outcomes", codecs.outcome.check_extends()),
+            ("the outputs", codecs.output.check_extends()),
+        ] {
+            checked.map_err(codecs.unreadable(what))?;
+        }
+        Ok(codecs)
+    }
+
     fn unreadable(&self, what: &'static str) -> impl FnOnce(String) -> Stopped {
         let version = self.version;
         move |reason| Stopped::Unreadable {
@@ -120,35 +137,46 @@ impl<M: Machine> Codecs<M> {
 pub(crate) struct Typed<M: Machine> {
     machine: M,
     codecs: Arc<Codecs<M>>,
+    tables: Binding,
+}
+
+/// Returns the encoded state of a new machine. Any rows of its tables are part of that.
+pub(crate) fn initial_state<M: Machine>(types: &Types) -> Result<Bytes, Error> {
+    let (mut machine, codecs) = (M::default(), Codecs::<M>::new(types));
+    tables::describe(&mut machine)?;
+    let found = codecs.state.fingerprint(&machine);
+    if found.is_ok_and(|found| found.has_unlisted_table) {
+        let why = "the state has a `Table` that `Machine::tables` does not list";
+        return Err(Error::Invalid(why.to_owned()));
+    }
+    let saved = codecs.state.encode_large(&machine);
+    saved.map_err(|why| Error::Invalid(codecs.misfit("the state")(why).to_string()))
+}
+
+/// Decodes a state in the active version of `tables`.
+pub(crate) fn open<M: Machine>(
+    state: &[u8],
+    mut tables: Binding,
+) -> Result<Box<dyn Program>, Stopped> {
+    let codecs = Codecs::<M>::checked(tables.active())?;
+    let machine = codecs.state.decode(state);
+    let mut machine = machine.map_err(codecs.unreadable("the state"))?;
+    tables.bind(&mut machine, true)?;
+    Ok(Box::new(Typed {
+        machine,
+        codecs,
+        tables,
+    }))
 }
 
 impl<M: Machine> Typed<M> {
-    pub(crate) fn new(machine: M, types: &Types) -> Self {
-        Self {
-            machine,
-            codecs: Codecs::new(types),
-        }
+    /// Runs the program's code for a query.
+    fn read<T>(&self, code: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+        tables::limit_reads(self.tables.shelf(), || for_request(code))
     }
 }
 
 impl<M: Machine> Program for Typed<M> {
-    fn adopt(&mut self, types: &Types) -> Result<(), Stopped> {
-        self.codecs = Codecs::new(types);
-        let codecs = &self.codecs;
-        for (what, checked) in [
-            ("the state", codecs.state.check_reads()),
-            ("the commands", codecs.command.check_reads()),
-            ("the queries", codecs.query.check_reads()),
-            ("the state", codecs.state.check_extends()),
-            ("the commands", codecs.command.check_extends()),
-            ("the outcomes", codecs.outcome.check_extends()),
-            ("the outputs", codecs.output.check_extends()),
-        ] {
-            checked.map_err(codecs.unreadable(what))?;
-        }
-        Ok(())
-    }
-
     fn apply(&mut self, input: Input<'_>, call: Call<'_>) -> Result<Applied, Stopped> {
         let codecs = &*self.codecs;
         let command = codecs.command.decode(input.command);
@@ -172,6 +200,7 @@ impl<M: Machine> Program for Typed<M> {
             let outcome = self.machine.apply(command, &mut cx);
             codecs.outcome.encode_with_fingerprint(&outcome)
         };
+        self.tables.bind(&mut self.machine, false)?;
         if let Some((what, reason)) = cx.call.misfit {
             return Err(codecs.misfit(what)(reason));
         }
@@ -191,7 +220,7 @@ impl<M: Machine> Program for Typed<M> {
     }
 
     fn query(&self, query: &[u8], sender: Option<&str>, shard: Shard) -> Result<Bytes, Error> {
-        for_request(|| {
+        self.read(|| {
             let query = decode_request(&self.codecs.query, query)?;
             check_key(M::query_key(&query), shard)?;
             let answer = self.machine.query_from(query, sender);
@@ -205,38 +234,49 @@ impl<M: Machine> Program for Typed<M> {
 
     fn gauges(&self) -> Vec<(&'static str, f64)> {
         // A panic has been logged, and leaves no gauges.
-        for_request(|| Ok(self.machine.gauges())).unwrap_or_default()
+        self.read(|| Ok(self.machine.gauges())).unwrap_or_default()
     }
 
-    fn upgrade(&mut self, to: u32) {
-        self.machine.upgrade(to);
+    fn upgrade(&mut self, types: &Types) -> Result<(), Stopped> {
+        let (machine, from) = (&mut self.machine, self.codecs.version);
+        // The rows that `upgrade` writes are in the new version.
+        self.tables.activate(types);
+        self.tables.bind(machine, true)?;
+        (from + 1..=types.version()).for_each(|version| machine.upgrade(version));
+        self.codecs = Codecs::checked(types)?;
+        self.tables.bind(machine, false)
     }
 
     fn freeze(&self) -> Option<Box<dyn Program>> {
+        let (mut machine, mut tables) = (self.machine.freeze()?, self.tables.copy());
+        // If the copy lists other tables, the machine itself is saved.
+        tables.bind(&mut machine, true).ok()?;
         Some(Box::new(Self {
-            machine: self.machine.freeze()?,
+            machine,
             codecs: Arc::clone(&self.codecs),
+            tables,
         }))
     }
 
     fn fingerprint(&self) -> Result<Fingerprint, Stopped> {
         let (codec, misfit) = (&self.codecs.state, || self.codecs.misfit("the state"));
-        let found = codec.fingerprint(&self.machine).map_err(misfit())?;
+        let found = self.tables.hiding(|| codec.fingerprint(&self.machine));
+        let mut found = found.map_err(misfit())?;
         if !found.ignored.is_empty() {
-            codec.encode_large(&self.machine).map_err(misfit())?;
+            self.save()?;
         }
+        found.hash = self.tables.hash(found.hash);
         Ok(found)
     }
 
     fn save(&self) -> Result<Bytes, Stopped> {
-        let saved = self.codecs.state.encode_large(&self.machine);
+        let save = || self.codecs.state.encode_large(&self.machine);
+        let saved = self.tables.hiding(save);
         saved.map_err(self.codecs.misfit("the state"))
     }
 
-    fn restore(&mut self, state: &[u8]) -> Result<(), Stopped> {
-        let machine = self.codecs.state.decode(state);
-        self.machine = machine.map_err(self.codecs.unreadable("the state"))?;
-        Ok(())
+    fn tables(&self) -> &Binding {
+        &self.tables
     }
 
     fn machine(&self) -> &dyn Any {

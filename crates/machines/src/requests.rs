@@ -1,9 +1,11 @@
 //! Decodes, routes and checks the commands and queries that clients send.
 
 use {
-    crate::{Error, Machine, Shard, Types, panics, planted, types::Codec},
+    crate::{Error, Machine, Shard, Types, codec::Codec, panics, planted},
     bytes::Bytes,
     mosaik_primitives::{Datum, shape::Shape},
+    postcard::ser_flavors::Size,
+    serde::Serialize,
     std::sync::Arc,
 };
 
@@ -24,6 +26,16 @@ pub(crate) fn decode_request<D: Datum>(codec: &Codec<D>, bytes: &[u8]) -> Result
     panics::catch(|| codec.decode_untrusted(bytes))
         .unwrap_or_else(|_| Err("decoding has panicked".to_owned()))
         .map_err(|why| Error::WrongType(format!("the machine cannot decode the request: {why}")))
+}
+
+/// Decodes a command whose bytes can go into the log as they are. Any other command is decoded by
+/// its shape and encoded again, which also explains what is wrong with it.
+fn decode_plain<D: Datum + Serialize>(codec: &Codec<D>, bytes: &[u8]) -> Option<D> {
+    let decode = || codec.decode(bytes).ok();
+    let decoded = panics::catch(|| codec.is_plain(bytes).then(decode)?).ok()??;
+    // The machine may store the command's values, so they must be serializable too.
+    let size = postcard::serialize_with_flavor(&decoded, Size::default());
+    (size == Ok(bytes.len())).then_some(decoded)
 }
 
 pub(crate) fn route<D: Datum>(
@@ -55,6 +67,9 @@ pub(crate) fn check_commands<M: Machine>(
     for command in commands {
         if let Ok(bytes) = command {
             *command = for_request(|| {
+                if let Some(decoded) = decode_plain(&codec, bytes) {
+                    return check_key(M::key(&decoded), shard).map(|()| bytes.clone());
+                }
                 let decoded = decode_request(&codec, bytes)?;
                 check_key(M::key(&decoded), shard)?;
                 codec.encode_request(&decoded, types.version())

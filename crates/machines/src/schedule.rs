@@ -1,16 +1,17 @@
-//! [`Schedule`]: a shard's timers, ordered by time and creation. Cheap to clone.
+//! [`Schedule`]: a shard's timers, ordered by time and creation. They are in two tables.
 
 use {
-    crate::{Encoded, planted},
-    imbl::OrdMap,
-    serde::{Deserialize, Deserializer, Serialize, Serializer},
+    crate::{
+        Encoded, planted,
+        tables::{Rows, encode_key},
+    },
+    serde::{Deserialize, Serialize, de::DeserializeOwned},
 };
 
 // These limits decide what is applied, so they are part of the stored format.
-const MAX_TIMERS: usize = 4_000_000;
-const MAX_BYTES: u64 = 1 << 30;
-/// What a snapshot needs for a timer, besides its command.
-const OVERHEAD_BYTES: u64 = 40;
+/// The most timers, and bytes of their commands. Only servers are sure to have disks.
+const ON_SERVERS: (u64, u64) = (256_000_000, 64 << 30);
+const ELSEWHERE: (u64, u64) = (4_000_000, 1 << 30);
 
 /// When a timer is due in Unix milliseconds, and a number that grows with each timer that is set.
 type Turn = (u64, u64);
@@ -22,31 +23,52 @@ pub(crate) struct Timer {
     pub(crate) command: Encoded,
 }
 
-#[derive(Clone, Debug, Default)]
+/// What removing a timer needs, so that its command is not read.
+#[derive(Serialize, Deserialize)]
+struct Reference {
+    turn: Turn,
+    row_bytes: usize,
+    command_bytes: u64,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Schedule {
-    timers: OrdMap<Turn, Timer>,
-    turns: OrdMap<u128, Turn>,
+    /// Each timer with its turn, by that turn.
+    #[serde(skip)]
+    pub(crate) timers: Rows,
+    /// A [`Reference`] for each name.
+    #[serde(skip)]
+    pub(crate) names: Rows,
+    /// A copy of the earliest timer.
+    first: Option<(Turn, Timer)>,
     /// The number of the latest timer.
     latest: u64,
     command_bytes: u64,
 }
 
+/// Encodes a row of one of the library's own tables.
+pub(crate) fn encode_row(row: &impl Serialize) -> Vec<u8> {
+    let buffer = Vec::with_capacity(64);
+    postcard::to_extend(row, buffer).expect("the library's rows can be encoded")
+}
+
+pub(crate) fn decode_row<T: DeserializeOwned>(row: &[u8]) -> T {
+    postcard::from_bytes(row).expect("the library has encoded the row")
+}
+
 impl Schedule {
-    pub(crate) fn len(&self) -> u64 {
-        self.timers.len() as u64
+    pub(crate) const fn len(&self) -> u64 {
+        self.timers.len()
     }
 
-    pub(crate) fn bytes(&self) -> u64 {
-        self.command_bytes + OVERHEAD_BYTES * self.len()
-    }
-
-    pub(crate) fn has_room(&self) -> bool {
-        self.timers.len() < MAX_TIMERS && self.command_bytes < MAX_BYTES
+    pub(crate) const fn has_room(&self, is_on_servers: bool) -> bool {
+        let (timers, bytes) = if is_on_servers { ON_SERVERS } else { ELSEWHERE };
+        self.len() < timers && self.command_bytes < bytes
     }
 
     /// Returns the earliest timer, and when it is due.
     pub(crate) fn next(&self) -> Option<(u64, &Timer)> {
-        let ((due_ms, _), timer) = self.timers.get_min()?;
+        let ((due_ms, _), timer) = self.first.as_ref()?;
         Some((*due_ms, timer))
     }
 
@@ -60,41 +82,39 @@ impl Schedule {
         } else {
             self.latest
         };
-        self.insert((due_ms, number), timer);
-    }
-
-    fn insert(&mut self, turn: Turn, timer: Timer) {
-        self.command_bytes += timer.command.bytes.len() as u64;
-        self.turns.insert(timer.name, turn);
-        self.timers.insert(turn, timer);
+        let turn = (due_ms, number);
+        let row = encode_row(&(turn, &timer));
+        let reference = Reference {
+            turn,
+            row_bytes: row.len(),
+            command_bytes: timer.command.bytes.len() as u64,
+        };
+        self.command_bytes += reference.command_bytes;
+        self.timers.put(&encode_key(&turn), None, Some(&row));
+        let reference = encode_row(&reference);
+        (self.names).put(&encode_key(&timer.name), None, Some(&reference));
+        if self.first.as_ref().is_none_or(|(first, _)| turn < *first) {
+            self.first = Some((turn, timer));
+        }
     }
 
     pub(crate) fn cancel(&mut self, name: u128) {
-        let turn = self.turns.remove(&name);
-        if let Some(timer) = turn.and_then(|turn| self.timers.remove(&turn)) {
-            self.command_bytes -= timer.command.bytes.len() as u64;
-        }
-    }
-}
-
-impl Serialize for Schedule {
-    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        let timers: Vec<_> = self.timers.iter().collect();
-        let saved = timers.len() * usize::from(!planted("saves-no-timers"));
-        (self.latest, &timers[..saved]).serialize(out)
-    }
-}
-
-impl<'de> Deserialize<'de> for Schedule {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let (latest, timers) = <(u64, Vec<(Turn, Timer)>)>::deserialize(from)?;
-        let mut schedule = Self {
-            latest,
-            ..Self::default()
+        let (name, mut buffer) = (encode_key(&name), Vec::new());
+        let Some(row) = self.names.get(&name, &mut buffer) else {
+            return;
         };
-        for (turn, timer) in timers {
-            schedule.insert(turn, timer);
+        let (reference, bytes): (Reference, _) = (decode_row(row), row.len());
+        let turn = encode_key(&reference.turn);
+        self.names.put(&name, Some(bytes), None);
+        self.timers.put(&turn, Some(reference.row_bytes), None);
+        self.command_bytes -= reference.command_bytes;
+        if self
+            .first
+            .take_if(|(first, _)| *first == reference.turn)
+            .is_some()
+            && self.len() > 0
+        {
+            self.first = self.timers.row_after(&turn).as_deref().map(decode_row);
         }
-        Ok(schedule)
     }
 }

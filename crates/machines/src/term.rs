@@ -3,8 +3,8 @@
 use {
     crate::{
         Error, Machine, Types,
+        codec::Codec,
         entry::{Batch, Encoded, Entry, Order, Origin, Reply},
-        types::Codec,
     },
     bytes::Bytes,
     core::{fmt, marker::PhantomData, pin::Pin, time::Duration},

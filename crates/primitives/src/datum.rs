@@ -1,7 +1,7 @@
 //! [`Datum`]: any value that can be sent through a stream, in a call or in a group's log.
 
 #[doc(hidden)]
-pub use crate::encoding::{Audience, has_one_encoding, may_be_same};
+pub use crate::encoding::{Audience, has_names, has_one_encoding, may_be_same};
 use {
     crate::{
         codec::{DecodeError, EncodeError},

@@ -138,6 +138,7 @@ impl Replica {
             self.own.running.store(position, Ordering::Relaxed);
             let result = panics::catch(|| code(program));
             self.own.running.store(0, Ordering::Relaxed);
+            self.own.shelf.check();
             match result {
                 Ok(result) => return Ok(Ok(result?)),
                 Err(found) => panic = Some(found),
@@ -172,7 +173,7 @@ impl Replica {
             sender,
             cause: source.cause(),
             shard: ledger.shard,
-            has_room_for_timers: ledger.schedule.has_room(),
+            has_room_for_timers: ledger.schedule.has_room(ledger.is_on_servers()),
             effects: Vec::new(),
             misfit: None,
         };
@@ -193,6 +194,10 @@ impl Replica {
 }
 
 impl Ledger {
+    pub(super) const fn is_on_servers(&self) -> bool {
+        self.lineage.is_some()
+    }
+
     /// Returns whether any command must wait, because a topic is behind.
     pub(super) fn lacks_room_for_outputs(&self) -> bool {
         self.outbox.is_full() || self.named.is_full()

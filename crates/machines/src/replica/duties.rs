@@ -68,7 +68,7 @@ impl Replica {
     /// while the status is busy.
     pub fn duties(&self, view: &View, timers: &mut Timers) -> Vec<Entry> {
         let (ledger, era) = (&self.ledger, self.ledger.era);
-        if self.own.stopped.get().is_some() {
+        if self.own.stopped.get().is_some() || self.loss().is_some() {
             return Vec::new();
         }
         if let Some(paused) = &self.own.paused {

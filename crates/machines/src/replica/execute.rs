@@ -105,7 +105,7 @@ impl Replica {
             let then = ledger.versions.find(named.outcome.types);
             let content = then.and_then(|then| self.fingerprint_command(command, then));
             return Ok(if content == named.content || planted("ignores-content") {
-                Ok(named.outcome.clone())
+                Ok(named.outcome)
             } else {
                 Err(Refused::IdInUse)
             });
@@ -113,7 +113,7 @@ impl Replica {
         if let Some(skipped) = id.and_then(|id| ledger.skips.of_id(id, place.time_ms)) {
             return Ok(Err(Refused::Skipped(skipped.clone())));
         }
-        if id.is_some() && !ledger.repeats.takes_ids() {
+        if id.is_some() && ledger.repeats.timed.is_full(ledger.is_on_servers()) {
             return Ok(Err(Refused::TooManyIds));
         }
         if ledger.is_full() {

@@ -5,23 +5,27 @@
 //! Commands come from batches (`execute`), other shards (`deliver`) and timers (`ticks`), and
 //! `command` runs each. After a panic, `skips` decides whether to skip the command, and `undo` goes
 //! back to it. `duties` decides which entries this member proposes by itself, and `status` what it shows.
+//! `tables` looks after the program's tables, and those of the timers and the `ids`.
 
 mod audit;
 mod command;
 mod deliver;
 mod duties;
 mod execute;
+mod ids;
 mod repeats;
 mod skips;
 mod snapshot;
 mod status;
 mod stored;
+mod tables;
 mod ticks;
 mod undo;
 mod versions;
 
 #[cfg(feature = "simulation")]
 pub(crate) use command::{Ran, Source};
+pub(crate) use status::DAMAGED;
 pub use {
     audit::Job,
     command::Caller,
@@ -41,11 +45,15 @@ use {
         planted,
         program::Program,
         schedule::Schedule,
+        tables::{Binding, Memory, NamedRows, Shelf, catch_loss},
     },
     audit::{Audit, OwnDigests},
     bytes::Bytes,
     command::{Interruption, Witness},
-    core::{fmt, sync::atomic::AtomicU64},
+    core::{
+        fmt,
+        sync::atomic::{AtomicU64, Ordering},
+    },
     mosaik_primitives::Digest,
     repeats::Repeats,
     serde::{Deserialize, Serialize},
@@ -115,6 +123,9 @@ struct Own {
     running: Arc<AtomicU64>,
     /// Shared with the copies that are saved or hashed on other threads.
     stopped: Arc<OnceLock<Stopped>>,
+    shelf: Arc<Shelf>,
+    /// Whether the copy for undoing may have files from before a purge.
+    is_purging: bool,
 }
 
 /// One member's copy of a machine.
@@ -157,6 +168,8 @@ impl Replica {
                 position: 0,
                 running: Arc::default(),
                 stopped: Arc::default(),
+                shelf: Shelf::new(Arc::new(Memory), 1),
+                is_purging: false,
             },
             undo: Undo::default(),
         }
@@ -193,7 +206,7 @@ impl Replica {
 
     /// Returns why the member must stop. Call this after every other method, and when a [`Job`] ends.
     pub fn stopped(&mut self) -> Option<&Stopped> {
-        if let Err(why) = self.compare_states() {
+        if let Err(why) = self.compare_states().and_then(|()| self.tend_tables()) {
             self.stop(why);
         }
         self.own.stopped.get()
@@ -203,7 +216,8 @@ impl Replica {
         self.own.stopped.get_or_init(|| why);
     }
 
-    /// Applies a committed entry. Returns `None` once the member has stopped.
+    /// Applies a committed entry. Returns `None` once the member has stopped, or its state is
+    /// [lost](Self::loss).
     pub fn apply(&mut self, entry: &[u8], place: Place) -> Option<Reply> {
         let reply = self.apply_witnessed(entry, place, &mut |_| {})?;
         Some(self.disclose(reply))
@@ -225,15 +239,18 @@ impl Replica {
         place: Place,
         witness: Witness<'_>,
     ) -> Option<Reply> {
-        if self.own.stopped.get().is_some() {
+        if self.own.stopped.get().is_some() || self.loss().is_some() {
             return None;
         }
         if self.own.paused.is_none() {
             self.undo.record(entry, place);
         }
-        let applied = self.step(entry, place, witness);
-        let applied = applied.and_then(|reply| self.advance_checkpoint().map(|()| reply));
-        applied.map_err(|why| self.stop(why)).ok()
+        let applied = catch_loss(|| {
+            let reply = self.step(entry, place, witness)?;
+            self.advance_checkpoint().map(|()| reply)
+        });
+        self.own.running.store(0, Ordering::Relaxed);
+        applied?.map_err(|why| self.stop(why)).ok()
     }
 
     fn step(&mut self, entry: &[u8], place: Place, witness: Witness<'_>) -> Result<Reply, Stopped> {
@@ -322,6 +339,7 @@ impl Replica {
                 return self.execute(&batch, usize::MAX, place, witness);
             }
             Entry::Lead => {}
+            Entry::Purge => self.purge(),
             Entry::Destination { is_topic, .. } => ledger.outbox.is_for_topic = is_topic,
             Entry::Stored { count, .. } => {
                 let count = count + u64::from(planted("drops-unstored-outputs"));
@@ -371,21 +389,20 @@ impl Replica {
         if self.program.is_none() {
             self.check_shard(shard)?;
             self.ledger.shard = shard;
-            self.program = Some(self.own.build.open(&types, state)?);
+            let versions = core::slice::from_ref(&types);
+            let tables = Binding::new(&self.own.shelf, versions, NamedRows::new());
+            self.program = Some(self.own.build.open(state, tables)?);
             self.ledger.versions.activate(types);
         }
         Ok(())
     }
 
     fn activate(&mut self, types: Types) -> Result<Reply, Interruption> {
-        let Some(active) = self.ledger.versions.active().map(Types::version) else {
+        if self.program.is_none() {
             return Ok(Reply::Done);
-        };
+        }
         self.own.build.check_runs(types.version())?;
-        let upgraded = self.guarded(None, |program| {
-            (active + 1..=types.version()).for_each(|version| program.upgrade(version));
-            program.adopt(&types)
-        })?;
+        let upgraded = self.guarded(None, |program| program.upgrade(&types))?;
         if let Err(skipped) = upgraded {
             let location = skipped.location;
             return Ok(Reply::NotActivated(Error::Skipped { location }));
@@ -425,7 +442,10 @@ impl Replica {
 
     /// Returns a copy for queries in the version `types`, if that is active and the machine offers one.
     pub fn freeze_for_queries(&self, types: u64) -> Result<Option<Frozen>, Error> {
-        let copy = self.program_of(types)?.and_then(Program::freeze);
+        // The first write during such a query would copy a table's open generation.
+        let program = self.program_of(types)?;
+        let program = program.filter(|program| program.tables().is_empty());
+        let copy = program.and_then(Program::freeze);
         Ok(copy.map(|copy| Frozen(copy.into(), self.ledger.shard)))
     }
 

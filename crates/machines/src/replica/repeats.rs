@@ -2,14 +2,12 @@
 //! applied again.
 
 use {
+    super::ids::Ids,
     crate::{
         entry::{Encoded, Outcomes},
         planted,
     },
-    mosaik_state::{
-        ids::{self, Ids},
-        topics::Turn,
-    },
+    mosaik_state::topics::Turn,
     serde::{Deserialize, Serialize},
     std::collections::BTreeMap,
 };
@@ -94,14 +92,6 @@ pub(super) struct Named {
     pub(super) outcome: Encoded,
 }
 
-impl ids::Value for Named {
-    const BYTES: u64 = 128;
-
-    fn heap_bytes(&self) -> u64 {
-        self.outcome.bytes.len() as u64
-    }
-}
-
 pub(super) enum Recall<'a> {
     New,
     Repeat(&'a Outcomes),
@@ -116,9 +106,24 @@ pub(super) struct Repeats {
     forgotten: u64,
     /// The ids until the first [`Entry::Submit`](crate::Entry::Submit).
     counted: Recent<Named>,
-    /// Replaces `counted`. Snapshots have these apart from the other fields.
-    #[serde(skip)]
-    pub(super) timed: Option<Ids<Named>>,
+    /// Whether `timed` has replaced `counted`.
+    is_timed: bool,
+    pub(super) timed: Ids,
+}
+
+/// The fields that 0.8.0 has stored.
+#[derive(Deserialize)]
+pub(super) struct Untimed(Recent<Latest>, u64, Recent<Named>);
+
+impl From<Untimed> for Repeats {
+    fn from(Untimed(sessions, forgotten, counted): Untimed) -> Self {
+        Self {
+            sessions,
+            forgotten,
+            counted,
+            ..Self::default()
+        }
+    }
 }
 
 impl Repeats {
@@ -145,7 +150,7 @@ impl Repeats {
             .sum::<usize>();
         // A large answer is the likeliest to be asked for again, so its batch must not evict itself.
         // The stored logs from before the timed ids have applied the other rule.
-        let bytes = if self.timed.is_some() {
+        let bytes = if self.is_timed {
             bytes.min(MAX_BYTES / 2)
         } else {
             bytes
@@ -166,35 +171,24 @@ impl Repeats {
     /// Starts the timed ids, or removes the expired ones. Earlier ids have no known age, so they
     /// count as new.
     pub(super) fn keep_ids(&mut self, now: u64) {
-        let timed = self.timed.get_or_insert_default();
-        let mut counted = core::mem::take(&mut self.counted);
-        for id in counted.order.into_values() {
-            if let Some(known) = counted.values.remove(&id) {
-                timed.insert(id, known.value, ids::expiry(now));
+        self.is_timed = true;
+        let counted = core::mem::take(&mut self.counted);
+        for id in counted.order.values() {
+            if let Some(named) = counted.get(*id) {
+                self.timed.insert(*id, named, now);
             }
         }
-        timed.expire(now);
+        self.timed.expire(now);
     }
 
-    pub(super) fn ids_bytes(&self) -> u64 {
-        self.timed.as_ref().map_or(0, Ids::memory_bytes)
-    }
-
-    pub(super) fn takes_ids(&self) -> bool {
-        !self.timed.as_ref().is_some_and(Ids::is_full)
-    }
-
-    pub(super) fn named(&self, id: u128) -> Option<&Named> {
-        let named = match &self.timed {
-            Some(timed) => timed.get(id),
-            None => self.counted.get(id),
-        };
+    pub(super) fn named(&self, id: u128) -> Option<Named> {
+        let named = self.counted.get(id).cloned().or_else(|| self.timed.get(id));
         named.filter(|_| !planted("forgets-ids"))
     }
 
     pub(super) fn remember_named(&mut self, id: u128, named: Named, now: u64) {
-        if let Some(timed) = &mut self.timed {
-            timed.insert(id, named, ids::expiry(now));
+        if self.is_timed {
+            self.timed.insert(id, &named, now);
         } else {
             let bytes = named.outcome.bytes.len();
             self.counted.insert(id, named, bytes, MAX_IDS);

@@ -3,49 +3,92 @@
 
 use {
     super::{Ledger, Replica, audit::OwnDigests, stored, undo::Undo},
-    crate::{Stopped, fingerprint::mix, planted, program::Program},
+    crate::{
+        Stopped,
+        fingerprint::mix,
+        planted,
+        program::Program,
+        tables::{Binding, Lost, NamedRows, Rows, Saved, Shelf},
+    },
     bytes::Bytes,
-    mosaik_state::ids::Ids,
-    std::io::{self, Write},
+    serde::{Deserialize, Serialize},
+    std::{
+        io::{self, Write},
+        sync::Arc,
+    },
 };
 
-/// Precedes the ledger, the state's fingerprint, and the state. Another format needs another prefix.
-const PREFIX: &[u8] = b"mosaik machine 5\0";
-/// Precedes the timed ids, which the other prefix follows.
-const IDS_PREFIX: &[u8] = b"mosaik machine 4\0";
+/// Precedes the ledger, the tables, the state's fingerprint, and the state. Another format needs
+/// another prefix.
+const PREFIX: &[u8] = b"mosaik machine 6\0";
+const MALFORMED: Stopped = Stopped::Format {
+    what: "the snapshot",
+};
 
-/// Returns the ledger, the state's fingerprint, and the state.
-fn decode(snapshot: &[u8]) -> Option<(Ledger, u64, &[u8])> {
-    let (timed, snapshot) = match snapshot.strip_prefix(IDS_PREFIX) {
-        Some(mut rest) => (Some(Ids::read(&mut rest).ok()?), rest),
-        None => (None, snapshot),
-    };
-    let (mut ledger, rest): (Ledger, _) = match snapshot.strip_prefix(PREFIX) {
+#[derive(Default, Serialize, Deserialize)]
+struct SavedTables {
+    of_ledger: Vec<Saved>,
+    of_program: Vec<(String, Saved)>,
+}
+
+/// Returns the ledger, the tables, the state's fingerprint, and the state.
+fn decode(snapshot: &[u8]) -> Option<(Ledger, SavedTables, u64, &[u8])> {
+    let ((ledger, tables), rest) = match snapshot.strip_prefix(PREFIX) {
         Some(rest) => postcard::take_from_bytes(rest).ok()?,
-        None => stored::decode(snapshot)?,
+        None => {
+            stored::decode(snapshot).map(|(old, rest)| ((old, SavedTables::default()), rest))?
+        }
     };
     let (fingerprint, state) = postcard::take_from_bytes(rest).ok()?;
-    ledger.repeats.timed = timed;
-    Some((ledger, fingerprint, state))
+    Some((ledger, tables, fingerprint, state))
+}
+
+impl SavedTables {
+    /// Fills the ledger's tables, and returns the program's. Returns `None` if one is malformed.
+    fn open(self, ledger: &mut Ledger, shelf: &Arc<Shelf>) -> Result<Option<NamedRows>, Lost> {
+        ledger.use_shelf(shelf);
+        for (rows, saved) in ledger.tables_mut().into_iter().zip(self.of_ledger) {
+            match saved.open(shelf)? {
+                Some(opened) => *rows = opened,
+                None => return Ok(None),
+            }
+        }
+        let named = self.of_program.into_iter();
+        let named = named.map(|(name, saved)| Ok(saved.open(shelf)?.map(|rows| (name, rows))));
+        named.collect()
+    }
 }
 
 impl Replica {
-    /// Returns a copy to save on another thread, if the machine offers one.
+    /// Returns a copy to save on another thread, if the machine offers one, or has tables.
     pub fn freeze(&self) -> Option<Self> {
-        let program = self.program.as_ref().filter(|_| self.own.paused.is_none());
+        let program = self
+            .program
+            .as_ref()
+            .filter(|_| self.own.paused.is_none())?;
+        // The rest of a state with tables is small. An error comes up again when that is saved.
+        let reopen = || {
+            let tables = Some(program.tables()).filter(|tables| !tables.is_empty())?;
+            let copy = self.own.build.open(&program.save().ok()?, tables.copy());
+            let hash = |program: &dyn Program| Some(program.fingerprint().ok()?.hash);
+            copy.ok().filter(|copy| hash(&**copy) == hash(&**program))
+        };
         Some(Self {
-            program: Some(program?.freeze()?),
+            program: Some(program.freeze().or_else(reopen)?),
             ledger: self.ledger.clone(),
             own: self.own.clone(),
             undo: Undo::default(),
         })
     }
 
-    /// Writes a snapshot. Fails while the state may be wrong, so that the log is kept from which a
-    /// corrected build can rebuild it.
+    /// Writes a snapshot, which needs the replica's [files](Self::files). Fails while the state may
+    /// be wrong, so that the log is kept from which a corrected build can rebuild it.
     pub fn save(&self, out: &mut dyn Write) -> io::Result<()> {
         if let Some(why) = self.own.stopped.get() {
             return Err(io::Error::other(why.clone()));
+        }
+        if let Some(why) = self.loss().filter(|_| !planted("saves-lost-state")) {
+            return Err(io::Error::other(why));
         }
         if self.ledger.audit.disputed().is_some() && !planted("saves-disputed") {
             return Err(io::Error::other("the members' digests differ"));
@@ -54,10 +97,6 @@ impl Replica {
             return Err(io::Error::other("the machine is paused at a command"));
         }
         // A group that only asks whether the machine can be saved fails this first write.
-        if let Some(timed) = &self.ledger.repeats.timed {
-            out.write_all(IDS_PREFIX)?;
-            timed.queue().write(out)?;
-        }
         out.write_all(PREFIX)?;
         let save = |program: &dyn Program| Ok((program.save()?, program.fingerprint()?.hash));
         let saved = self.program.as_deref().map(save);
@@ -66,12 +105,27 @@ impl Replica {
             io::Error::other(why)
         })?;
         let (state, fingerprint) = saved.unwrap_or_default();
-        let head = postcard::to_stdvec(&(&self.ledger, fingerprint));
-        out.write_all(&head.map_err(io::Error::other)?)?;
+        let mut tables = SavedTables {
+            of_ledger: self
+                .ledger
+                .tables()
+                .iter()
+                .map(|rows| rows.save())
+                .collect(),
+            of_program: Vec::new(),
+        };
+        if let Some(program) = &self.program {
+            let named = &mut tables.of_program;
+            (program.tables()).each(|name, rows| named.push((name.to_owned(), rows.save())));
+        }
+        let head = postcard::to_io(&(&self.ledger, tables, fingerprint), &mut *out);
+        head.map_err(io::Error::other)?;
         out.write_all(&state)
     }
 
-    /// Replaces the state by a snapshot's. If this build cannot, the member [stops](Self::stopped).
+    /// Replaces the state by a snapshot's, and fetches the files that the store lacks. If one is
+    /// unavailable, the state is [lost](Self::loss). If this build cannot read the snapshot, the
+    /// member [stops](Self::stopped).
     pub fn restore(&mut self, snapshot: &[u8]) {
         if let Err(why) = self.try_restore(snapshot) {
             self.stop(why);
@@ -79,19 +133,26 @@ impl Replica {
     }
 
     fn try_restore(&mut self, snapshot: &[u8]) -> Result<(), Stopped> {
-        let (ledger, saved, state) = decode(snapshot).ok_or(Stopped::Format {
-            what: "the snapshot",
-        })?;
+        let (mut ledger, tables, saved, state) = decode(snapshot).ok_or(MALFORMED)?;
+        if let Some(active) = ledger.versions.active() {
+            self.check_shard(ledger.shard)?;
+            self.own.build.check_runs(active.version())?;
+        }
         (self.program, self.own.digests) = (None, OwnDigests::default());
         self.undo = Undo::default();
+        self.own.shelf = self.own.shelf.renewed(self.own.shard.count);
+        let Ok(rows) = tables.open(&mut ledger, &self.own.shelf) else {
+            return Ok(());
+        };
+        let rows = rows.ok_or(MALFORMED)?;
         if self.own.paused.take().is_some() && !planted("keeps-its-report") {
             // The snapshot may have the effects of the command, so this member's report about that
             // command must not count for what the member shows from now on.
             (self.own.process, self.own.stated) = (mix(self.own.process, ledger.index), None);
         }
         if let Some(active) = ledger.versions.active() {
-            self.check_shard(ledger.shard)?;
-            let program = self.own.build.open(active, state)?;
+            let tables = Binding::new(&self.own.shelf, ledger.versions.all(), rows);
+            let program = self.own.build.open(state, tables)?;
             let restored = program.fingerprint()?;
             if restored.hash != saved && !planted("trusts-snapshots") {
                 return Err(Stopped::Unreadable {
@@ -107,7 +168,11 @@ impl Replica {
         if self.ledger.index == 0 && ledger.versions.all().len() > 1 {
             self.own.compactions += u64::from(!planted("forgets-compactions"));
         }
+        if planted("saves-no-timers") {
+            ledger.schedule = crate::schedule::Schedule::default();
+        }
         self.ledger = ledger;
+        self.own.is_purging = self.any_table(Rows::is_purging);
         self.note_own_statement();
         self.checkpoint_with(|_| Ok(Bytes::copy_from_slice(state)))
     }

@@ -46,13 +46,21 @@ pub struct Status {
     /// The lineage in which timers and leaders' tasks may run, and whether there are such tasks.
     pub lineage: Option<Digest>,
     pub has_tasks: bool,
-    /// The approximate size of the timers, and of the state when it was last hashed.
+    /// The approximate size of the tables, and of the other state when that was last hashed.
     pub state_bytes: u64,
+    /// Why the tables cannot be read.
+    pub loss: Option<String>,
+    /// Why their files cannot be written, and whether the member refuses commands for that.
+    pub write_failure: Option<(bool, String)>,
+    /// Whether files with purged rows are still in use.
+    pub is_purging: bool,
     /// Grows whenever the member must replace its log by a snapshot.
     pub compactions: u64,
     /// Whether [`Replica::duties`] may return entries as time passes, apart from ticks.
     pub is_busy: bool,
 }
+
+pub(crate) const DAMAGED: &str = "a table's file cannot be read; see `mosaik inspect`";
 
 /// Returns the active version, or why a member in this condition must not serve.
 fn serving(
@@ -60,8 +68,11 @@ fn serving(
     is_current: bool,
     disputed: Option<u64>,
     is_paused: bool,
+    is_lost: bool,
 ) -> Result<&Types, Error> {
-    let why = if is_paused {
+    let why = if is_lost {
+        DAMAGED.to_owned()
+    } else if is_paused {
         "the machine is paused at a command that has panicked; see `mosaik inspect`".to_owned()
     } else if let Some(index) = disputed.filter(|_| !planted("serves-disputed")) {
         format!("the members' digests differ at command {index}, and no majority agrees")
@@ -78,8 +89,14 @@ fn serving(
 impl Status {
     /// Returns the active version, or why the member must not serve.
     pub fn serving(&self) -> Result<&Types, Error> {
-        let is_paused = self.pause.is_some();
-        serving(&self.versions, self.is_current, self.disputed, is_paused)
+        let (is_paused, is_lost) = (self.pause.is_some(), self.loss.is_some());
+        serving(
+            &self.versions,
+            self.is_current,
+            self.disputed,
+            is_paused,
+            is_lost,
+        )
     }
 
     pub fn pair(&self, shard: u32) -> Pair {
@@ -106,13 +123,20 @@ impl Replica {
             && self.is_listed()
             && own.paused.is_none()
             && own.stopped.get().is_none()
+            && self.loss().is_none()
     }
 
     /// Returns the active version, or why the member must not serve.
     pub fn serving(&self) -> Result<&Types, Error> {
         let (ledger, is_paused) = (&self.ledger, self.own.paused.is_some());
         let (versions, disputed) = (ledger.versions.all(), ledger.audit.disputed());
-        serving(versions, self.is_current(), disputed, is_paused)
+        serving(
+            versions,
+            self.is_current(),
+            disputed,
+            is_paused,
+            self.loss().is_some(),
+        )
     }
 
     pub fn status(&self) -> Status {
@@ -120,6 +144,16 @@ impl Replica {
         let needs_mark = |subject| ledger.audit.needs_mark(subject);
         let next_timer_ms = self.next_timer_ms();
         let offset = |due_ms| ledger.clocks.offset_ms(&own.member, due_ms);
+        let (mut state_bytes, mut write_failure) = (own.digests.size.bytes, None);
+        let (mut is_merging, mut is_purging) = (false, own.is_purging);
+        self.each_table(|rows| {
+            state_bytes += rows.bytes();
+            is_merging |= rows.is_merging();
+            is_purging |= rows.is_purging();
+            let failure = rows.write_failure();
+            let failure = failure.map(|(is_flush, why)| (is_flush, why.to_owned()));
+            write_failure = write_failure.take().max(failure);
+        });
         Status {
             versions: ledger.versions.all().to_vec(),
             term: ledger.term,
@@ -141,12 +175,16 @@ impl Replica {
             clock_offset_ms: next_timer_ms.and_then(offset),
             lineage: ledger.lineage,
             has_tasks: ledger.has_tasks,
-            state_bytes: own.digests.size.bytes + ledger.schedule.bytes(),
+            state_bytes,
+            loss: self.loss().map(str::to_owned),
+            write_failure,
+            is_purging,
             compactions: own.compactions,
             is_busy: match &own.paused {
                 Some(paused) => self.report(paused).is_some(),
                 None => {
                     self.program.is_none()
+                        || is_merging
                         || self.owes_statement()
                         || needs_mark(Subject::Effects)
                         || needs_mark(Subject::State)

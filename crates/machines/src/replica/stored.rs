@@ -1,7 +1,7 @@
 //! Decodes the snapshots of 0.8.0.
 
 use {
-    super::{Audit, Ledger, Repeats, Versions},
+    super::{Audit, Ledger, Versions, repeats::Untimed},
     crate::{
         Pair, Shard,
         messages::{Exchange, Kind, Message},
@@ -15,7 +15,7 @@ const PREFIX: &[u8] = b"mosaik machine 2\0";
 const SHARD_PREFIX: &[u8] = b"mosaik machine 3\0";
 
 type Sharded = (Shard, BTreeMap<u32, Pair>, BTreeMap<u32, Outbox>);
-type Head = (u64, u64, u64, Versions, Audit, Repeats, Outbox);
+type Head = (u64, u64, u64, Versions, Audit, Untimed, Outbox);
 
 /// Returns the ledger, and the rest of the snapshot.
 pub(super) fn decode(snapshot: &[u8]) -> Option<(Ledger, &[u8])> {
@@ -40,7 +40,7 @@ pub(super) fn decode(snapshot: &[u8]) -> Option<(Ledger, &[u8])> {
         era,
         versions,
         audit,
-        repeats,
+        repeats: repeats.into(),
         outbox,
         shard,
         exchange,

@@ -4,11 +4,12 @@
 
 use {
     super::{Ledger, Place, Replica, Skip, command::Witness, skips::index_of},
-    crate::{Stopped, planted, program::Program},
+    crate::{Stopped, planted, program::Program, tables::Binding},
     bytes::Bytes,
 };
 
-/// The entries since the checkpoint may have this size, or half that of the state. Checkpoints then
+/// The entries since the checkpoint may have this size, or that of half the state and of the
+/// tables' open generations. Checkpoints then
 /// add little to each command, and replaying takes about as long as decoding the state.
 const MIN_BYTES: u64 = 1 << 20;
 /// A member that does not serve keeps its checkpoint until the entries have this many bytes more.
@@ -20,7 +21,7 @@ enum State {
     #[default]
     Unfounded,
     Frozen(Box<dyn Program>),
-    Saved(Bytes),
+    Saved(Bytes, Binding),
 }
 
 #[derive(Default)]
@@ -34,6 +35,14 @@ pub(super) struct Undo {
 }
 
 impl Undo {
+    /// Returns the checkpoint of a replica that has applied nothing.
+    pub(super) fn of(ledger: &Ledger) -> Self {
+        Self {
+            ledger: ledger.clone(),
+            ..Self::default()
+        }
+    }
+
     pub(super) fn record(&mut self, entry: &[u8], place: Place) {
         self.bytes += entry.len() as u64 + ENTRY_OVERHEAD_BYTES;
         self.entries.push((entry.into(), place));
@@ -58,10 +67,13 @@ impl Replica {
     /// Takes a checkpoint if that is due. A member that does not serve may still meet the skip of a
     /// command that it has applied, and so keeps the old one.
     pub(super) fn advance_checkpoint(&mut self) -> Result<(), Stopped> {
-        let ids_bytes = self.ledger.repeats.ids_bytes();
-        let due = MIN_BYTES.max(self.own.digests.size.bytes / 2 + ids_bytes / 16);
+        if self.undo.bytes < MIN_BYTES {
+            return Ok(());
+        }
+        let mut due = self.own.digests.size.bytes / 2;
+        self.each_table(|rows| due += rows.open_bytes());
         let may_forget = self.is_current() || planted("forgets-while-catching-up");
-        let due = due + if may_forget { 0 } else { CATCHING_UP_BYTES };
+        let due = due.max(MIN_BYTES) + if may_forget { 0 } else { CATCHING_UP_BYTES };
         if self.undo.bytes < due || self.own.paused.is_some() {
             return Ok(());
         }
@@ -81,7 +93,7 @@ impl Replica {
         if let Some(program) = self.program.as_deref() {
             self.undo.state = match program.freeze() {
                 Some(copy) => State::Frozen(copy),
-                None => State::Saved(save(program)?),
+                None => State::Saved(save(program)?, program.tables().copy()),
             };
         }
         self.undo.ledger = self.ledger.clone();
@@ -105,14 +117,14 @@ impl Replica {
             .and_then(|count| entries.get(..count)?.split_last());
         let ((last, last_place), earlier) = replayed.ok_or_else(|| cannot.clone())?;
         let torn = self.program.take();
-        self.program = match (state, ledger.versions.active()) {
+        self.program = match state {
             _ if planted("keeps-torn-state") => torn,
-            (State::Frozen(copy), _) => Some(copy),
-            (State::Saved(state), Some(active)) => {
+            State::Frozen(copy) => Some(copy),
+            State::Saved(state, tables) => {
                 drop(torn);
-                Some(self.own.build.open(active, &state)?)
+                Some(self.own.build.open(&state, tables)?)
             }
-            _ => None,
+            State::Unfounded => None,
         };
         let now = core::mem::replace(&mut self.ledger, ledger);
         (self.own.paused, self.undo.skip) = (None, Some(skip));

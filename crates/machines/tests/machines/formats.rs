@@ -65,6 +65,7 @@ const fn kind(entry: &Entry) -> &'static str {
         Entry::Absent(_) => "absent",
         Entry::Panicked { .. } => "panicked",
         Entry::Skip { .. } => "skip",
+        Entry::Purge => "purge",
     }
 }
 

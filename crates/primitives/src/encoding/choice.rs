@@ -91,17 +91,23 @@ struct Plan {
 impl Plan {
     fn of<T: DeserializeOwned + 'static>() -> &'static Self {
         thread_local! {
-            static LAST: Cell<Option<(TypeId, &'static Plan)>> = const { Cell::new(None) };
+            /// A machine's command may write rows of several types in turn.
+            static RECENT: [Cell<Option<(TypeId, &'static Plan)>>; 8] =
+                const { [const { Cell::new(None) }; 8] };
         }
         let id = TypeId::of::<T>();
-        match LAST.get() {
-            Some((last, plan)) if last == id => plan,
-            _ => {
-                let plan = Self::find(id, probe::<T>);
-                LAST.set(Some((id, plan)));
-                plan
+        RECENT.with(|recent| {
+            let mut known = recent.iter().map_while(Cell::get);
+            if let Some((_, plan)) = known.find(|(known, _)| *known == id) {
+                return plan;
             }
-        }
+            let plan = Self::find(id, probe::<T>);
+            let mut newer = Some((id, plan));
+            for slot in recent {
+                newer = slot.replace(newer);
+            }
+            plan
+        })
     }
 
     #[cold]

@@ -159,9 +159,15 @@ impl<'b> Compact<'b> {
         }
     }
 
-    fn wide(&mut self, value: u128) {
-        self.append();
-        varint::put_wide(self.out, value);
+    #[inline]
+    fn wide(&mut self, mut value: u128) {
+        // Eight bytes take 56 bits, which need no wide arithmetic.
+        while value > u64::MAX.into() {
+            let byte = |nth| (value as u64 >> (7 * nth)) as u8 | 0x80;
+            self.slice(&core::array::from_fn::<_, 8, _>(byte));
+            value >>= 56;
+        }
+        self.varint(value as u64);
     }
 
     #[inline]

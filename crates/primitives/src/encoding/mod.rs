@@ -43,6 +43,11 @@ pub(crate) use {
 /// The prefix that marks a value as encoded with its field names. Part of the on-disk format.
 pub(crate) const MARKER: [u8; 8] = [0xd3, 0x9a, 0x5e, 0xc7, 0x1b, 0xf4, 0x82, 0x6d];
 
+/// Returns whether an encoded value contains its names.
+pub fn has_names(bytes: &[u8]) -> bool {
+    bytes.starts_with(&MARKER)
+}
+
 #[inline(never)]
 fn read<T: DeserializeOwned>(form: Form<'_>, bytes: &[u8]) -> Result<T, Unreadable> {
     let mut input = Input::new(bytes);

@@ -1,4 +1,4 @@
-//! [`Ids`]: the memory by which topics, collections and machines recognise a repeated id.
+//! [`Ids`]: the memory by which topics and collections recognise a repeated id.
 //!
 //! An id stays for [`WINDOW_MS`] of committed time, and after that while it is among the latest
 //! [`MIN_COUNT`]. No id is evicted early, so the owner must refuse new ids while the memory
@@ -23,7 +23,7 @@ use {
 pub const WINDOW_MS: u64 = 120_000;
 pub const MIN_COUNT: usize = 100_000;
 /// Older ids stay only while the values own at most this many bytes.
-const MAX_OLD_HEAP_BYTES: u64 = 16 << 20;
+pub const MAX_OLD_HEAP_BYTES: u64 = 16 << 20;
 /// Room for 8.9 million ids of a topic's items: two minutes at 74,000 a second.
 pub const BUDGET_BYTES: u64 = 256 << 20;
 /// Expiry times are rounded up to this, so that the ids of one interval share one.

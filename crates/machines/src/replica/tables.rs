@@ -1,0 +1,117 @@
+//! A replica's tables: the program's, and those of the timers and the ids.
+
+use {
+    super::{Ledger, Replica},
+    crate::{
+        Stopped, Store,
+        tables::{Rows, Shelf},
+    },
+    std::sync::Arc,
+};
+
+/// Lists the library's tables by reference or mutably. Snapshots have them in this order.
+macro_rules! own_tables {
+    ($ledger:ident, $($borrow:tt)*) => {[
+        $($borrow)* $ledger.schedule.timers,
+        $($borrow)* $ledger.schedule.names,
+        $($borrow)* $ledger.repeats.timed.newer,
+        $($borrow)* $ledger.repeats.timed.older,
+    ]};
+}
+
+impl Ledger {
+    pub(super) const fn tables(&self) -> [&Rows; 4] {
+        own_tables!(self, &)
+    }
+
+    pub(super) const fn tables_mut(&mut self) -> [&mut Rows; 4] {
+        own_tables!(self, &mut)
+    }
+
+    /// Gives a ledger without timers or timed ids a place for them.
+    pub(super) fn use_shelf(&mut self, shelf: &Arc<Shelf>) {
+        for rows in self.tables_mut() {
+            *rows = Rows::new(Arc::clone(shelf));
+        }
+    }
+}
+
+impl Replica {
+    /// Makes a new replica keep its tables in `store`. Call this after [`Self::of_shard`].
+    #[must_use]
+    pub fn with_store(mut self, store: Arc<dyn Store>) -> Self {
+        self.own.shelf = Shelf::new(store, self.own.shard.count);
+        self.ledger.use_shelf(&self.own.shelf);
+        self.undo = super::Undo::of(&self.ledger);
+        self
+    }
+
+    pub(super) fn each_table(&self, mut visit: impl FnMut(&Rows)) {
+        self.ledger.tables().into_iter().for_each(&mut visit);
+        if let Some(program) = &self.program {
+            program.tables().each(|_, rows| visit(rows));
+        }
+    }
+
+    fn each_table_mut(&mut self, mut visit: impl FnMut(&mut Rows)) {
+        self.ledger.tables_mut().into_iter().for_each(&mut visit);
+        if let Some(program) = &self.program {
+            program.tables().each(|_, rows| visit(rows));
+        }
+    }
+
+    pub(super) fn any_table(&self, condition: impl Fn(&Rows) -> bool) -> bool {
+        let mut holds = false;
+        self.each_table(|rows| holds |= condition(rows));
+        holds
+    }
+
+    /// Returns why a table cannot be read. The replica then does nothing until it has
+    /// [restored](Self::restore) another member's snapshot.
+    pub fn loss(&self) -> Option<&str> {
+        self.own.shelf.loss()
+    }
+
+    /// Returns the ids of the files that a snapshot of the current state needs.
+    pub fn files(&self) -> Vec<u128> {
+        let mut files = Vec::new();
+        self.each_table(|rows| files.extend(rows.files()));
+        files.sort_unstable();
+        files.dedup();
+        files
+    }
+
+    /// Returns whether the member should apply no entries, because its files cannot be written.
+    /// [`Self::stopped`] notices when they have been.
+    pub fn is_backlogged(&self) -> bool {
+        self.loss().is_none() && self.any_table(Rows::is_backlogged)
+    }
+
+    /// Replaces a file that the store has found damaged. If no other member has the file, the state
+    /// is lost, or else the stored snapshot that needs the file must be replaced.
+    pub fn repair(&mut self, id: u128, damage: &str) {
+        let Err(why) = self.own.shelf.repair(id) else {
+            return;
+        };
+        if self.files().contains(&id) {
+            self.own.shelf.lose(format!("{damage}, and {why}"));
+        } else {
+            self.own.compactions += 1;
+        }
+    }
+
+    pub(super) fn purge(&mut self) {
+        self.own.is_purging = true;
+        self.each_table_mut(Rows::purge);
+    }
+
+    /// Takes over the results of merges. After a purge, lets go of the earlier files.
+    pub(super) fn tend_tables(&mut self) -> Result<(), Stopped> {
+        self.each_table_mut(Rows::tend);
+        if self.own.is_purging && self.is_current() && !self.any_table(Rows::is_purging) {
+            self.own.is_purging = false;
+            self.take_checkpoint()?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,258 @@
+//! [`Tables`], through which a program lists its tables, and [`Binding`], which connects those to
+//! a replica.
+
+use {
+    super::{
+        Key, Rows, Shelf, Table,
+        table::{Contents, Format, Listing},
+    },
+    crate::{Error, Machine, Stopped, Types, codec::Codec, fingerprint::mix, planted},
+    bytes::Bytes,
+    core::fmt,
+    mosaik_primitives::shape::Shape,
+    parking_lot::Mutex,
+    serde::{Serialize, de::DeserializeOwned},
+    std::{collections::BTreeMap, sync::Arc},
+};
+
+const MAX_TABLES: usize = 64;
+const MAX_NAME_BYTES: usize = 64;
+
+/// The rows of a program's tables, by their names.
+pub(crate) type Named = BTreeMap<String, Rows>;
+
+/// A table in one version.
+#[derive(Clone, Debug)]
+pub(crate) struct TableType {
+    pub(crate) name: String,
+    pub(crate) key: Arc<Shape>,
+    pub(crate) value: Arc<Shape>,
+}
+
+/// The list of a machine's tables, for [`Machine::tables`].
+pub struct Tables<'a>(Purpose<'a>);
+
+enum Purpose<'a> {
+    /// Collects each table's name and shapes.
+    Describe(&'a mut Vec<(&'static str, Option<[Bytes; 2]>)>),
+    Bind {
+        binding: &'a mut Binding,
+        /// Whether the binding's rows replace those of the tables.
+        is_replacing: bool,
+        active: usize,
+        failure: Option<String>,
+    },
+}
+
+impl fmt::Debug for Tables<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Tables").finish_non_exhaustive()
+    }
+}
+
+impl Tables<'_> {
+    /// Lists a table. Its rows are stored under `name`, which no later version may change or drop.
+    ///
+    /// A machine has at most 64 tables, and a name at most 64 bytes.
+    pub fn add<K: Key, V: Serialize + DeserializeOwned + Send + 'static>(
+        &mut self,
+        name: &'static str,
+        table: &mut Table<K, V>,
+    ) {
+        match &mut self.0 {
+            Purpose::Describe(all) => {
+                let shapes = Shape::of::<K>().zip(Shape::of::<V>());
+                let wires = shapes.map(|(key, value)| [key, value].map(|of| of.to_marked_wire()));
+                all.push((name, wires));
+                table.contents.lock().listing = Listing::Listed;
+            }
+            Purpose::Bind {
+                binding,
+                is_replacing,
+                active,
+                failure,
+            } => match binding.bind_table(name, table, *is_replacing) {
+                Ok(is_active) => *active += usize::from(is_active),
+                Err(why) => *failure = Some(format!("in the table {name:?}, {why}")),
+            },
+        }
+    }
+}
+
+/// Returns the name of each of a machine's tables, with the shapes of its keys and values.
+pub(crate) fn describe<M: Machine>(machine: &mut M) -> Result<Vec<(String, [Bytes; 2])>, Error> {
+    let mut all = Vec::new();
+    machine.tables(&mut Tables(Purpose::Describe(&mut all)));
+    let (count, mut described) = (all.len(), BTreeMap::new());
+    for (name, wires) in all {
+        let why = match wires {
+            _ if count > MAX_TABLES => format!("is one of more than {MAX_TABLES}"),
+            _ if !(1..=MAX_NAME_BYTES).contains(&name.len()) => {
+                format!("needs a name of 1 to {MAX_NAME_BYTES} bytes")
+            }
+            None => "has a type without a shape; derive `Deserialize`".to_owned(),
+            Some(wires) => match described.insert(name.to_owned(), wires) {
+                None => continue,
+                Some(_) => "is listed twice".to_owned(),
+            },
+        };
+        return Err(Error::Invalid(format!("the table {name:?} {why}")));
+    }
+    Ok(described.into_iter().collect())
+}
+
+/// The active tables of one copy of a machine.
+pub(crate) struct Binding {
+    shelf: Arc<Shelf>,
+    /// The versions that have been active. The last one is.
+    versions: Vec<Types>,
+    tables: BTreeMap<String, Arc<Mutex<Contents>>>,
+}
+
+impl Binding {
+    pub(crate) fn new(shelf: &Arc<Shelf>, versions: &[Types], rows: Named) -> Self {
+        let tables = rows.into_iter();
+        let tables = tables.map(|(name, rows)| (name, Contents::of(rows)));
+        Self {
+            shelf: Arc::clone(shelf),
+            versions: versions.to_vec(),
+            tables: tables.collect(),
+        }
+    }
+
+    pub(crate) fn active(&self) -> &Types {
+        self.versions.last().expect("a machine has a version")
+    }
+
+    pub(crate) fn activate(&mut self, types: &Types) {
+        self.versions.push(types.clone());
+    }
+
+    pub(crate) fn shelf(&self) -> &Shelf {
+        &self.shelf
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.tables.is_empty()
+    }
+
+    /// Returns a binding for a copy of the machine.
+    pub(crate) fn copy(&self) -> Self {
+        let mut rows = Named::new();
+        self.each(|name, table| drop(rows.insert(name.to_owned(), table.clone())));
+        Self::new(&self.shelf, &self.versions, rows)
+    }
+
+    pub(crate) fn each(&self, mut visit: impl FnMut(&str, &mut Rows)) {
+        for (name, contents) in &self.tables {
+            visit(name, &mut contents.lock().rows);
+        }
+    }
+
+    /// Adds the tables' lengths and sums to the hash of the other state.
+    pub(crate) fn hash(&self, mut hash: u64) -> u64 {
+        if !planted("hashes-no-tables") {
+            self.each(|_, rows| hash = mix(mix(hash, rows.len()), rows.totals.sum));
+        }
+        hash
+    }
+
+    /// Runs `serialize`, to which the active tables look empty.
+    pub(crate) fn hiding<T>(&self, serialize: impl FnOnce() -> T) -> T {
+        let set = |listing| {
+            for contents in self.tables.values() {
+                contents.lock().listing = listing;
+            }
+        };
+        set(Listing::Hidden);
+        let result = serialize();
+        set(Listing::Listed);
+        result
+    }
+
+    /// Connects the machine's tables, whose rows this binding has if `is_replacing`. Otherwise takes
+    /// over any table that the program has put in the place of another.
+    pub(crate) fn bind<M: Machine>(
+        &mut self,
+        machine: &mut M,
+        is_replacing: bool,
+    ) -> Result<(), Stopped> {
+        let mut tables = Tables(Purpose::Bind {
+            binding: self,
+            is_replacing,
+            active: 0,
+            failure: None,
+        });
+        machine.tables(&mut tables);
+        let Purpose::Bind {
+            active, failure, ..
+        } = tables.0
+        else {
+            unreachable!("the purpose stays");
+        };
+        let (types, mut reason) = (self.active(), failure);
+        if reason.is_none() && active != types.tables().len() {
+            let names: Vec<_> = types.tables().iter().map(|table| &table.name).collect();
+            reason = Some(format!("`Machine::tables` must list {names:?}"));
+        }
+        reason.map_or(Ok(()), |reason| {
+            Err(Stopped::Unreadable {
+                version: types.version(),
+                what: "the tables",
+                reason,
+            })
+        })
+    }
+
+    /// Returns whether the table is active.
+    fn bind_table<K: Key, V: Serialize + DeserializeOwned + Send + 'static>(
+        &mut self,
+        name: &'static str,
+        table: &mut Table<K, V>,
+        is_replacing: bool,
+    ) -> Result<bool, String> {
+        let known = self.tables.get(name);
+        if !is_replacing && known.is_some_and(|known| Arc::ptr_eq(known, &table.contents)) {
+            return Ok(true);
+        }
+        let format = self.format(name)?.map(Arc::new);
+        if let Some(known) = known.filter(|_| is_replacing) {
+            (table.contents, table.format) = (Arc::clone(known), format);
+        } else if format.is_some() || table.format.is_some() {
+            let shelf = format.as_ref().map(|_| Arc::clone(&self.shelf));
+            let contents = Contents::of(shelf.map_or_default(Rows::new));
+            let old = core::mem::replace(table, Table { contents, format });
+            for (key, value) in &old {
+                if let Err(why) = table.insert_new(&key, &value) {
+                    panic!("a row does not fit the table {name:?}: {why}");
+                }
+            }
+        }
+        if table.format.is_some() {
+            let contents = Arc::clone(&table.contents);
+            self.tables.insert(name.to_owned(), contents);
+        }
+        Ok(table.format.is_some())
+    }
+
+    /// Returns `None` if the active version lacks the table.
+    fn format<K: Key, V: Serialize + DeserializeOwned + Send + 'static>(
+        &self,
+        name: &str,
+    ) -> Result<Option<Format<K, V>>, String> {
+        let Some(active) = self.active().table(name) else {
+            return Ok(None);
+        };
+        let mut values = Vec::new();
+        for types in &self.versions {
+            if let Some(table) = types.table(name) {
+                let (keys, codec) = (Codec::<K>::new(&table.key), Codec::new(&table.value));
+                keys.check_reads().and_then(|()| keys.check_extends())?;
+                codec.check_reads().and_then(|()| codec.check_extends())?;
+                values.push((types.version(), codec));
+            }
+        }
+        let key = Codec::new(&active.key);
+        Ok(Some(Format { key, values }))
+    }
+}
