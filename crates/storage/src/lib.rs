@@ -17,6 +17,8 @@ mod memory;
 mod sealed;
 #[doc(hidden)]
 pub mod segments;
+#[doc(hidden)]
+pub mod tables;
 
 #[cfg(fuzzing)]
 #[doc(hidden)]

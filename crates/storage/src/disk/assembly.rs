@@ -4,13 +4,14 @@
 use {
     super::{
         DiskStore,
+        attachments::Awaited,
         copy::{BackUp, Copy, write_private},
         database::corrupt,
-        frozen::{FILE, GROUP, numbers},
+        frozen::{FILE, GROUP, TABLE, numbers},
         lock::{failed, sync_directory},
         record::{self, GroupRecord, Space},
     },
-    crate::{BackUpError, create_private, segments},
+    crate::{BackUpError, create_private, segments, tables},
     bytes::Bytes,
     mosaik_protocol::store::{GroupId, StoreError, StoreLimits},
     std::{
@@ -78,8 +79,23 @@ impl Parts<'_> {
             .ok_or_else(|| invalid("a name is not that of a topic's file"))
     }
 
+    /// Moves an entry or a chunk to another space, and returns its body. An entry is stored like a
+    /// chunk that begins with the term.
+    fn take_record(
+        &mut self,
+        copy: &mut Copy,
+        (Space(from), Space(to)): (Space, Space),
+        number: u64,
+    ) -> Result<Bytes, StoreError> {
+        let stored = Bytes::from(self.field()?);
+        let body = record::decode_chunk((from, number), &stored).map_err(invalid)?;
+        let key = (to, number);
+        copy.put(key, record::encode_chunk(key, body, &mut Vec::new()))?;
+        Ok(stored.slice_ref(body))
+    }
+
     /// Gives the group's records new keys, because the stores' keys overlap.
-    fn take_group(&mut self, copy: &mut Copy) -> Result<(), StoreError> {
+    fn take_group(&mut self, copy: &mut Copy, awaited: &mut Awaited) -> Result<(), StoreError> {
         let group = GroupId::from_bytes(self.array()?);
         if !self.groups.remove(&group) {
             return Err(invalid("a group is repeated, or was not asked for"));
@@ -88,18 +104,14 @@ impl Parts<'_> {
         let [entries, chunks] =
             numbers(&old.state).ok_or_else(|| invalid("a log ends before its start"))?;
         let [log, snapshot, staging] = copy.free_spaces();
-        let mut buffer = Vec::new();
-        for (Space(from), Space(to), range) in
-            [(old.log, log, entries), (old.chunks, snapshot, chunks)]
-        {
-            for number in range {
-                // An entry is stored like a chunk that begins with the term.
-                let stored = self.field()?;
-                let body = record::decode_chunk((from, number), &stored).map_err(invalid)?;
-                let key = (to, number);
-                copy.put(key, record::encode_chunk(key, body, &mut buffer))?;
-            }
+        for index in entries {
+            self.take_record(copy, (old.log, log), index)?;
         }
+        let mut chunks =
+            chunks.map(|number| self.take_record(copy, (old.chunks, snapshot), number));
+        let (ids, _) = tables::read_list(|| chunks.next().transpose(), invalid)?;
+        chunks.try_for_each(|chunk| chunk.map(drop))?;
+        awaited.add(group, ids);
         let mut state = old.state;
         let adopted = state.hard_state.map(self.adopt).transpose();
         state.hard_state = adopted.map_err(|error| unreadable(&error))?;
@@ -139,13 +151,26 @@ impl Parts<'_> {
         Ok((directory, growth))
     }
 
-    /// Returns the size of the topics' files.
+    /// Returns the size of the file.
+    fn take_table(&mut self, awaited: &mut Awaited, to: &Path) -> Result<u64, StoreError> {
+        let group = GroupId::from_bytes(self.array()?);
+        let name = String::from_utf8(self.field()?).ok();
+        let (id, checksum) = name
+            .and_then(|name| tables::parse_name(&name))
+            .ok_or_else(|| invalid("a name is not that of a table's file"))?;
+        let content = self.field()?;
+        awaited.accept(SOURCE, (group, id, checksum), &content, to)?;
+        Ok(content.len() as u64)
+    }
+
+    /// Returns the size of the topics' and tables' files.
     fn take_all(&mut self, copy: &mut Copy, to: &Path) -> Result<u64, StoreError> {
         let topics = to.join(segments::DIRECTORY);
-        let (mut bytes, mut current) = (0, None);
+        let (mut bytes, mut current, mut awaited) = (0, None, Awaited::default());
         while let [tag] = self.up_to(1)?[..] {
             match tag {
-                GROUP => self.take_group(copy)?,
+                GROUP => self.take_group(copy, &mut awaited)?,
+                TABLE => bytes += self.take_table(&mut awaited, to)?,
                 FILE => {
                     let (directory, growth) = self.take_file(&topics)?;
                     bytes += growth;
@@ -160,6 +185,7 @@ impl Parts<'_> {
         if !self.groups.is_empty() {
             return Err(invalid("a group is missing"));
         }
+        awaited.finish(SOURCE)?;
         if let Some(last) = current {
             sync_directory(&last)?;
             sync_directory(&topics)?;
@@ -172,7 +198,7 @@ impl Parts<'_> {
 }
 
 impl DiskStore {
-    /// Like [`back_up_with`](Self::back_up_with), but the groups and the topics' files are those of
+    /// Like [`back_up_with`](Self::back_up_with), but the groups and their files are those of
     /// `parts`. The result counts as a copy of this store.
     #[doc(hidden)]
     pub fn assemble(&self, to: &Path, mut parts: Parts<'_>) -> Result<BackUp, BackUpError> {

@@ -10,6 +10,7 @@
 
 use {
     super::{
+        attachments::{Copying, Folder, Transfer, create_folder},
         database::{Database, Reader, corrupt, guard},
         journal::Journal,
         lock::{Access, COPYING, DirectoryLock, LOCK, OpenError, failed, media, sync_directory},
@@ -19,9 +20,10 @@ use {
         shared::Shared,
         store::random_id,
     },
-    crate::{create_private, segments},
+    crate::{create_private, segments, tables},
     mosaik_protocol::store::{GroupId, StoreError},
     std::{
+        collections::BTreeSet,
         fs::{self, File},
         io::{self, Write},
         mem,
@@ -125,7 +127,7 @@ impl Target {
     /// other data, so that an interrupted removal leaves nothing that can be opened as a store.
     fn clear(self, beside: &[&str]) -> io::Result<()> {
         let files = [TABLES].iter().chain(beside).chain(&JOURNALS);
-        for name in files.chain(&[segments::DIRECTORY, COPYING, LOCK]) {
+        for name in files.chain(&[segments::DIRECTORY, tables::DIRECTORY, COPYING, LOCK]) {
             let path = self.directory.join(name);
             match if path.is_dir() {
                 fs::remove_dir_all(path)
@@ -165,8 +167,8 @@ pub(super) fn is_free(directory: &Path) -> Result<bool, BackUpFailure> {
     Ok(false)
 }
 
-/// Writes a store into a new directory. `content` adds the groups, the topics' files and the files
-/// named in `beside`, and returns the size of the topics' files.
+/// Writes a store into a new directory. `content` adds the groups, the files of topics and tables, and
+/// the files named in `beside`. It returns the size of the topics' and tables' files.
 pub(super) fn copy(
     from: &Shared,
     origin: Origin,
@@ -270,6 +272,23 @@ fn copy_segments(from: &Path, to: &Path, wanted: &dyn Fn() -> bool) -> Result<u6
     bytes
 }
 
+/// Gives the copy `to` these files of a group's tables, and returns their size.
+fn copy_tables(
+    mut from: Folder,
+    ids: &BTreeSet<u128>,
+    to: &Path,
+    how: Transfer,
+    wanted: &dyn Fn() -> bool,
+) -> Result<u64, StoreError> {
+    let (folder, mut bytes) = (create_folder(to, from.group)?, 0);
+    for id in ids {
+        check_wanted(wanted)?;
+        bytes += from.transfer(*id, &folder, how)?;
+    }
+    sync_directory(&folder)?;
+    Ok(bytes)
+}
+
 pub(super) fn copy_beside(from: &Path, to: &Path, beside: &[&str]) -> Result<(), StoreError> {
     for name in beside {
         let (from, to) = (from.join(name), to.join(name));
@@ -306,6 +325,8 @@ pub(super) struct Copy {
     waiting_groups: Vec<([u8; 33], Vec<u8>)>,
     waiting_bytes: usize,
     undurable_bytes: usize,
+    /// The files that the snapshots list, for each group that has any.
+    listed: Vec<(GroupId, BTreeSet<u128>)>,
 }
 
 impl Copy {
@@ -318,25 +339,31 @@ impl Copy {
             waiting_groups: Vec::new(),
             waiting_bytes: 0,
             undurable_bytes: 0,
+            listed: Vec::new(),
         }
     }
 
     /// Copies a whole store, and any existing files named in `beside`. Returns the size of the topics'
-    /// files. Aborts when `wanted` returns `false`.
+    /// and tables' files. Aborts when `wanted` returns `false`.
     pub(super) fn take_store(
         &mut self,
-        from: &Shared,
+        from: &Arc<Shared>,
         to: &Path,
         beside: &[&str],
+        how: Transfer,
         wanted: &dyn Fn() -> bool,
     ) -> Result<u64, StoreError> {
+        let _copying = Copying::begin(from);
         self.take_all(from, wanted)?;
         // After the groups, so that the files have every item that their snapshots list.
-        let bytes = copy_segments(
+        let mut bytes = copy_segments(
             &from.directory().join(segments::DIRECTORY),
             &to.join(segments::DIRECTORY),
             wanted,
         )?;
+        for (group, ids) in &self.listed {
+            bytes += copy_tables(Folder::new(from.directory(), *group), ids, to, how, wanted)?;
+        }
         copy_beside(from.directory(), to, beside)?;
         Ok(bytes)
     }
@@ -361,11 +388,12 @@ impl Copy {
         group: GroupId,
         wanted: &dyn Fn() -> bool,
     ) -> Result<(), StoreError> {
-        let record = guard(&from.file, || {
-            read::visit(database, reader, group, |key, value| {
+        let (record, ids) = guard(&from.file, || {
+            let record = read::visit(database, reader, group, |key, value| {
                 check_wanted(wanted)?;
                 self.put(key, value)
-            })
+            })?;
+            Ok::<_, StoreError>((record, read::attachments(database, reader, group)?))
         })?;
         if !from.is_current(database) {
             // A full disk forced the file to be reopened, so the records just read may be invalid.
@@ -373,6 +401,9 @@ impl Copy {
         }
         if let Some(stopped) = from.stopped(group) {
             return Err(stopped);
+        }
+        if !ids.is_empty() {
+            self.listed.push((group, BTreeSet::from_iter(ids)));
         }
         record.map_or(Ok(()), |record| self.put_group(group, &record))
     }

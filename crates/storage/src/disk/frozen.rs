@@ -3,12 +3,14 @@
 //!
 //! An export is a sequence of groups and files. A group is the byte [`GROUP`], its id, and then as
 //! fields its record, its entries and its snapshot's chunks, each with its stored checksum. A file is
-//! the byte [`FILE`], and as fields its directory, its name and its content. A field begins with its
-//! length, as a little-endian `u64`.
+//! the byte [`FILE`], and as fields its directory, its name and its content. A table's file follows
+//! its group, and is the byte [`TABLE`], the group's id, and as fields its name and its content. A field
+//! begins with its length, as a little-endian `u64`.
 
 use {
     super::{
         DiskStore,
+        attachments::{Copying, Folder},
         copy::read_segment,
         database::{Database, Reader, guard},
         lock::failed,
@@ -30,6 +32,7 @@ use {
 
 pub(super) const GROUP: u8 = b'g';
 pub(super) const FILE: u8 = b'f';
+pub(super) const TABLE: u8 = b't';
 /// How many records of a log or a snapshot are read to estimate its size.
 const SAMPLES: u64 = 16;
 
@@ -40,6 +43,7 @@ pub struct Frozen {
     database: Arc<Database>,
     reopenings: u64,
     shared: Arc<Shared>,
+    _copying: Copying,
 }
 
 /// A topic's file.
@@ -57,7 +61,7 @@ pub(super) fn numbers(state: &GroupState) -> Option<[Range<u64>; 2]> {
 }
 
 /// Returns the entries of a directory with their names, or none if the directory is missing.
-fn entries(directory: &Path) -> Result<Vec<(String, PathBuf)>, StoreError> {
+pub(super) fn entries(directory: &Path) -> Result<Vec<(String, PathBuf)>, StoreError> {
     let listed = match fs::read_dir(directory).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         listed => listed.map_err(|error| failed(directory, "list", &error))?,
@@ -71,6 +75,7 @@ impl DiskStore {
     #[doc(hidden)]
     pub fn freeze(&self) -> Result<Frozen, StoreError> {
         let shared = Arc::clone(self.shared());
+        let copying = Copying::begin(&shared);
         // Read this before waiting, because a reopening can roll back applied commits.
         let reopenings = shared.reopenings();
         shared.pipeline.wait_applied()?;
@@ -80,6 +85,7 @@ impl DiskStore {
             database,
             reopenings,
             shared,
+            _copying: copying,
         };
         frozen.checked(|| Ok(()))?;
         Ok(frozen)
@@ -100,6 +106,11 @@ impl Frozen {
 
     fn record(&self, group: GroupId) -> Result<GroupRecord, StoreError> {
         read::known(&self.database, &self.reader, group)
+    }
+
+    fn attachments(&self, group: GroupId) -> Result<(Folder, Vec<u128>), StoreError> {
+        let ids = read::attachments(&self.database, &self.reader, group)?;
+        Ok((Folder::new(self.shared.directory(), group), ids))
     }
 
     fn spaces(
@@ -131,7 +142,8 @@ impl Frozen {
     }
 
     fn estimate(&self, group: GroupId, record: &GroupRecord) -> Result<u64, StoreError> {
-        let mut total = 0;
+        let (mut folder, ids) = self.attachments(group)?;
+        let mut total = folder.bytes(&ids)?;
         for (Space(space), numbers) in self.spaces(group, record)? {
             let count = numbers.end - numbers.start;
             let (samples, mut bytes) = (count.min(SAMPLES), 0);
@@ -144,7 +156,8 @@ impl Frozen {
         Ok(total)
     }
 
-    /// Returns the groups that the store still serves, each with an estimate of its size in bytes.
+    /// Returns the groups that the store still serves, each with an estimate of its size in bytes,
+    /// including its tables.
     pub fn groups(&self) -> Result<Vec<(GroupId, GroupState, u64)>, StoreError> {
         self.checked(|| {
             let mut all = Vec::new();
@@ -195,8 +208,8 @@ impl Frozen {
         Ok(sizes)
     }
 
-    /// Begins to encode these groups, and the files of these topics. The files have every item that
-    /// the groups' snapshots list, if none has been removed since [`DiskStore::freeze`].
+    /// Begins to encode these groups with their tables, and the files of these topics. The latter
+    /// have every item that the groups' snapshots list, if none has been removed since [`DiskStore::freeze`].
     pub fn export(
         self,
         groups: BTreeSet<GroupId>,
@@ -209,6 +222,7 @@ impl Frozen {
             frozen: self,
             groups,
             records: VecDeque::new(),
+            tables: None,
             buffer: Vec::new(),
         })
     }
@@ -220,6 +234,8 @@ pub struct Export {
     groups: BTreeSet<GroupId>,
     /// The remaining records of the current group.
     records: VecDeque<(GroupId, Space, Range<u64>)>,
+    /// The remaining files of the current group's tables.
+    tables: Option<(Folder, BTreeSet<u128>)>,
     files: Vec<Listed>,
     buffer: Vec<u8>,
 }
@@ -235,7 +251,17 @@ impl Export {
                 })?,
                 None => drop(self.records.pop_front()),
             }
+        } else if let Some((folder, ids)) = &mut self.tables
+            && let Some(id) = ids.pop_first()
+        {
+            let (name, content) = folder.read(id)?;
+            out.push(TABLE);
+            out.extend_from_slice(folder.group.as_bytes());
+            put_bytes(out, name.as_bytes());
+            put_bytes(out, &content);
         } else if let Some(group) = self.groups.pop_first() {
+            let (folder, ids) = frozen.checked(|| frozen.attachments(group))?;
+            self.tables = Some((folder, BTreeSet::from_iter(ids)));
             let record = frozen.checked(|| frozen.record(group))?;
             out.push(GROUP);
             out.extend_from_slice(group.as_bytes());

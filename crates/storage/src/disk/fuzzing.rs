@@ -11,6 +11,8 @@ use {
             encode_origin, garbage_key, group_key, reseal,
         },
     },
+    crate::tables,
+    bytes::Bytes,
     mosaik_protocol::store::GroupId,
 };
 
@@ -36,6 +38,25 @@ pub fn journal(bytes: &[u8]) -> bool {
     true
 }
 
+/// Decodes the bytes as the name of a table's file, and as the list of such files after its mark.
+fn list(bytes: &[u8]) -> bool {
+    if let Ok(name) = str::from_utf8(bytes)
+        && let Some((id, checksum)) = tables::parse_name(name)
+    {
+        assert_eq!(tables::file_name(id, checksum), name);
+    }
+    let empty = tables::encode_list(&[]).expect("the list is short");
+    let mark = &empty[..empty.len() - size_of::<u32>()];
+    let mut chunks = [mark].into_iter().chain(bytes.chunks(7));
+    let next = || Ok(chunks.next().map(Bytes::copy_from_slice));
+    let Ok((ids, _)) = tables::read_list(next, drop) else {
+        return false;
+    };
+    let again = tables::encode_list(&ids).expect("the list was read");
+    assert!(bytes.starts_with(&again[mark.len()..]));
+    true
+}
+
 /// Decodes the bytes as a record, whose type is selected by the first byte. For most types a valid
 /// checksum is added, so that arbitrary input reaches the decoder.
 pub fn record(bytes: &[u8]) -> bool {
@@ -44,7 +65,7 @@ pub fn record(bytes: &[u8]) -> bool {
     };
     let (group, space) = (GroupId::from_bytes([1; 32]), Space(3));
     let mut out = Vec::new();
-    match kind % 6 {
+    match kind % 7 {
         0 => {
             let value = reseal(NODE_KEY, body);
             let Ok((format, node)) = decode_node(&value) else {
@@ -81,6 +102,7 @@ pub fn record(bytes: &[u8]) -> bool {
             };
             assert_eq!(decode_origin(encode_origin(origin, &mut out)), Ok(origin));
         }
+        6 => return list(body),
         // Unlike the cases above, these add no valid checksum, so they fuzz the checksum check.
         3 => return decode_entry((3, 1), body).is_ok() | decode_chunk((3, 1), body).is_ok(),
         _ => return decode_node(body).is_ok() | decode_group(&group, body).is_ok(),

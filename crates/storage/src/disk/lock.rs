@@ -308,6 +308,7 @@ pub(super) fn set_aside(directory: &Path) -> Result<PathBuf, OpenError> {
     // without its journal and reports the store as damaged.
     for name in [
         crate::segments::DIRECTORY,
+        crate::tables::DIRECTORY,
         JOURNALS[0],
         JOURNALS[1],
         UNFINISHED,

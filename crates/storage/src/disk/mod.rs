@@ -13,6 +13,7 @@
 mod ahead;
 mod applier;
 mod assembly;
+mod attachments;
 mod claim;
 mod copy;
 mod database;

@@ -5,6 +5,7 @@ use {
         database::{Database, Reader, group_record},
         record::{self, GroupRecord, RecordKey, Space, installed_chunks},
     },
+    crate::tables,
     bytes::Bytes,
     mosaik_protocol::store::{Entry, GroupId, Invalid, Position, StoreError},
     redb::ReadableTable,
@@ -171,6 +172,29 @@ pub(super) fn record(
     group: GroupId,
 ) -> Result<Option<GroupRecord>, StoreError> {
     group_record(database, &database.read()?.meta, group)
+}
+
+/// Returns the ids of the files that a group's installed snapshot lists.
+pub(super) fn attachments(
+    database: &Database,
+    reader: &Reader,
+    group: GroupId,
+) -> Result<Vec<u128>, StoreError> {
+    let Some(record) = group_record(database, &reader.meta, group)? else {
+        return Ok(Vec::new());
+    };
+    let scan = Scan {
+        database,
+        reader,
+        group,
+    };
+    let mut chunks = (0..installed_chunks(&record.state)).map(|number| {
+        scan.chunk(record.chunks, number, |data, _| {
+            Bytes::copy_from_slice(data)
+        })
+    });
+    let invalid = |what| scan.damaged(record.chunks, 0, what);
+    tables::read_list(|| chunks.next().transpose(), invalid).map(|(ids, _)| ids)
 }
 
 pub(super) fn term_at(database: &Database, group: GroupId, index: u64) -> Result<u64, StoreError> {

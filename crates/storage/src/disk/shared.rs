@@ -35,6 +35,8 @@ pub(super) struct Shared {
     database: Mutex<Option<Arc<Database>>>,
     /// How often a full disk has forced the file to be reopened.
     reopenings: AtomicU64,
+    /// The number of copies that are being made. See `attachments::Copying`.
+    pub(super) copies: AtomicU64,
     status: Mutex<Status>,
     pub(super) queue: Queue,
     pub(super) pipeline: Pipeline,
@@ -77,6 +79,7 @@ impl Shared {
             file: database.file().to_owned(),
             database: Mutex::new(Some(Arc::new(database))),
             reopenings: AtomicU64::new(0),
+            copies: AtomicU64::new(0),
             status: Mutex::default(),
             queue,
             pipeline,

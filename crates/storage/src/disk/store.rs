@@ -3,6 +3,7 @@
 use {
     super::{
         applier::Applier,
+        attachments::Transfer,
         claim::Claim,
         copy::{self, BackUp, BackUpError, BackUpFailure},
         database::Database,
@@ -280,7 +281,25 @@ impl DiskStore {
     ) -> Result<BackUp, BackUpError> {
         let to = directory.as_ref();
         self.write_copy(to, beside, wanted, |copy| {
-            copy.take_store(&self.shared, to, beside, wanted)
+            copy.take_store(&self.shared, to, beside, Transfer::Copy, wanted)
+        })
+    }
+
+    /// Like [`back_up_with`](Self::back_up_with), but makes hard links to the files of machines'
+    /// tables where it can, without verifying those files. For setting data aside on the same disk.
+    #[doc(hidden)]
+    pub fn back_up_linked(&self, to: &Path, beside: &[&str]) -> Result<BackUp, BackUpError> {
+        self.write_copy(to, beside, &|| true, |copy| {
+            copy.take_store(&self.shared, to, beside, Transfer::Link, &|| true)
+        })
+    }
+
+    /// Returns the ids of the files that a group's installed snapshot lists, as of every write that
+    /// was acknowledged before the call. There are none without the group or a snapshot. Blocks.
+    #[doc(hidden)]
+    pub fn attachments(&self, group: GroupId) -> Result<Vec<u128>, StoreError> {
+        self.read(group, |database| {
+            read::attachments(database, &database.read()?, group)
         })
     }
 

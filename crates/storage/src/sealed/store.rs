@@ -40,6 +40,12 @@ impl<S> Sealed<S> {
         &self.inner
     }
 
+    /// Returns whether the store encrypts its records.
+    #[doc(hidden)]
+    pub const fn has_cipher(&self) -> bool {
+        self.seal.is_some()
+    }
+
     /// Replaces the handle to the inner store.
     #[must_use]
     pub fn map(self, change: impl FnOnce(S) -> S) -> Self {
