@@ -10,6 +10,7 @@ use {
     },
     bytes::Bytes,
     core::sync::atomic::AtomicBool,
+    futures::future::BoxFuture,
     mosaik_peers::{
         credentials::Access,
         util::{
@@ -103,6 +104,25 @@ pub trait HeldTopics: Send + Sync {
 
     /// Removes the files that the topics' states no longer list. May block.
     fn sweep_files(&self) -> io::Result<()>;
+}
+
+/// What lower layers need from a machine whose tables are in files.
+pub trait HeldTables: Send + Sync {
+    /// Ends all writes to the directory, because the group has ended. May block, and may be called
+    /// again.
+    fn close(&self);
+
+    /// Removes all files of a dormant member, whose stored snapshot has been erased. The member must
+    /// be able to get a state again. May block.
+    fn clear(&self) -> io::Result<()>;
+
+    /// Adds an entry to the log, and resolves once this member has rewritten its tables without the
+    /// removed rows. The caller sets no timeout, so this must fail if it cannot go on.
+    fn purge(&self) -> BoxFuture<'static, io::Result<()>>;
+
+    /// Deletes every file that neither the stored snapshot nor the state needs. Fails if such a file
+    /// has to stay for now.
+    fn sweep(&self) -> BoxFuture<'static, io::Result<()>>;
 }
 
 /// The most peers whose requests can wait in one group. Further peers must repeat theirs.

@@ -143,6 +143,8 @@ struct Inner {
     departure_window: Duration,
     /// Whether the node has a store.
     durable: bool,
+    /// Whether the store encrypts its records.
+    is_sealed: bool,
     warden: Option<Arc<dyn Warden>>,
     role: OnceLock<NodeRole>,
     token_floor: Option<Arc<TokenFloor>>,
@@ -286,9 +288,13 @@ impl Groups {
         warden: Option<Arc<dyn Warden>>,
     ) -> Self {
         let durable = store.is_some();
+        let is_sealed = store.as_ref().is_some_and(NodeStore::has_cipher);
         let data_dir = store.as_ref().map(|store| store.inner().directory());
         let token_floor = data_dir.and_then(TokenFloor::open).map(Arc::new);
         let disk = store.as_ref().map(|store| store.inner().clone());
+        if let Some(Err(error)) = disk.as_ref().map(DiskStore::remove_abandoned_tables) {
+            warn!(%error, "the tables of an erased machine cannot be removed");
+        }
         // In a zone, the register decides what may be founded, so no notes are needed. An
         // unreadable store is reported when a group opens.
         let stored = disk
@@ -329,6 +335,7 @@ impl Groups {
             slots,
             departure_window,
             durable,
+            is_sealed,
             warden,
             role: OnceLock::new(),
             token_floor,
@@ -442,6 +449,13 @@ impl Groups {
     /// Returns the data directory, if the node has one and is running.
     pub fn directory(&self) -> Option<std::path::PathBuf> {
         Some(self.0.disk.upgrade()?.directory().to_owned())
+    }
+
+    /// Returns the directory for the files of a group's tables, which may not exist yet. There is
+    /// none without a data directory, or in a zone, because the files are not encrypted.
+    pub fn tables_directory(&self, group: &GroupId) -> Option<std::path::PathBuf> {
+        let data_dir = self.directory().filter(|_| !self.0.is_sealed)?;
+        Some(mosaik_storage::tables::directory(&data_dir, *group))
     }
 
     /// Returns the notes on the data directory, if the node has any and is running.

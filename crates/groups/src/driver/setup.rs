@@ -179,6 +179,8 @@ pub struct Shared {
     /// Adds a collection's jobs or lock holders, or a machine's versions, to its report.
     pub describe: OnceLock<Box<Describe>>,
     pub topics: OnceLock<Box<dyn crate::keeping::HeldTopics>>,
+    /// Set only for a machine that has tables on disk.
+    pub tables: OnceLock<Arc<dyn crate::keeping::HeldTables>>,
     pub writes: FailedWrites,
     pub origin: Mutex<Option<crate::founding::directories::Origin>>,
     /// Whether a majority of the voters has another state than this member.
@@ -217,6 +219,7 @@ impl Shared {
             can_discard: OnceLock::new(),
             describe: OnceLock::new(),
             topics: OnceLock::new(),
+            tables: OnceLock::new(),
             writes: FailedWrites::default(),
             origin: Mutex::default(),
             is_outvoted: false.into(),

@@ -132,7 +132,10 @@ fn save<M: StateMachine>(
         to: ChunkWriter::new(store, group, position),
         is_cancelled,
     };
-    let saved = guarded("state machine", || machine.save(&mut out))?;
+    let saved = guarded("state machine", || {
+        out.to.attach(&machine.attachments())?;
+        machine.save(&mut out)
+    })?;
     if (out.is_cancelled)() {
         return Ok(Err(SaveError::Ended));
     }

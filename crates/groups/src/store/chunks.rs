@@ -1,12 +1,13 @@
 //! Streams snapshots to and from the node's store in chunks. Both directions may block.
 //!
 //! Chunks stay in the staging area until the driver installs them atomically with their metadata.
+//! A snapshot is the list of the files that it needs, if there are any, a header, and the state.
 
 use {
     super::super::cursor::Cursor,
     bytes::{Buf, Bytes, BytesMut},
     mosaik_primitives::Digest,
-    mosaik_storage::{LogStore, StoreError, WriteBatch},
+    mosaik_storage::{LogStore, StoreError, WriteBatch, tables},
     std::io::{self, Read, Write},
 };
 
@@ -53,6 +54,19 @@ impl<'s, S: LogStore> ChunkWriter<'s, S> {
             buffer,
             failed: None,
         }
+    }
+
+    /// Lists the files that the snapshot needs. Must be called before the state is written.
+    pub(crate) fn attach(&mut self, ids: &[u128]) -> io::Result<()> {
+        assert!(self.next == 0 && self.buffer.len() == HEADER_BYTES);
+        if ids.is_empty() {
+            // Earlier releases can read a snapshot without a list.
+            return Ok(());
+        }
+        let list = tables::encode_list(ids)?;
+        let header = self.buffer.split();
+        self.write_all(&list)?;
+        self.write_all(&header)
     }
 
     /// Stages the last chunk. On success, the snapshot is complete.
@@ -132,6 +146,8 @@ impl<'s, S: LogStore> ChunkReader<'s, S> {
             chunks,
             chunk: Bytes::new(),
         };
+        let invalid = |what| io::Error::new(io::ErrorKind::InvalidData, what);
+        (_, this.chunk) = tables::read_list(|| this.next_chunk(), invalid)?;
         let mut header = [0; HEADER_BYTES];
         this.read_exact(&mut header)?;
         if header[0] != VERSION {
@@ -142,17 +158,27 @@ impl<'s, S: LogStore> ChunkReader<'s, S> {
         let position = Cursor::new(numbers.get_u64_le().into(), numbers.get_u64_le().into());
         Ok((this, position))
     }
+
+    fn next_chunk(&mut self) -> io::Result<Option<Bytes>> {
+        if self.next == self.chunks {
+            return Ok(None);
+        }
+        let chunk = self.store.chunk(self.group, self.next);
+        let chunk = chunk.map_err(io::Error::other)?.ok_or_else(|| {
+            let what = format!("chunk {} of the stored snapshot is missing", self.next);
+            io::Error::new(io::ErrorKind::InvalidData, what)
+        })?;
+        self.next += 1;
+        Ok(Some(chunk))
+    }
 }
 
 impl<S: LogStore> Read for ChunkReader<'_, S> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        while self.chunk.is_empty() && self.next < self.chunks {
-            let chunk = self.store.chunk(self.group, self.next);
-            self.chunk = chunk.map_err(io::Error::other)?.ok_or_else(|| {
-                let what = format!("chunk {} of the stored snapshot is missing", self.next);
-                io::Error::new(io::ErrorKind::InvalidData, what)
-            })?;
-            self.next += 1;
+        while self.chunk.is_empty()
+            && let Some(chunk) = self.next_chunk()?
+        {
+            self.chunk = chunk;
         }
         let taken = out.len().min(self.chunk.len());
         out[..taken].copy_from_slice(&self.chunk.split_to(taken));
@@ -198,6 +224,31 @@ mod tests {
             let mut read = Vec::new();
             reader.read_to_end(&mut read).expect("read");
             assert!(read == state && at == position, "{size}");
+        }
+    }
+
+    #[test]
+    fn only_a_snapshot_with_files_begins_with_their_list() {
+        let position = Cursor::new(3.into(), 70.into());
+        for (count, chunks) in [(0, 1), (2, 1), (70_000, 2)] {
+            let ids: Vec<u128> = (0..count).collect();
+            let mut store = MemoryStore::default();
+            store.open(group(), Incarnation(1)).expect("opened");
+            let mut writer = ChunkWriter::new(&mut store, group(), position);
+            writer.attach(&ids).expect("listed");
+            writer.write_all(b"state").expect("written");
+            assert_eq!(writer.finish().expect("finished").chunks, chunks);
+            install(&mut store, chunks).expect("installed");
+            let mut stored = (0..chunks).map(|number| store.chunk(group(), number).expect("read"));
+            let first = stored.next().flatten().expect("a chunk");
+            assert_eq!(first[0] == VERSION, ids.is_empty());
+            let mut stored = [first].into_iter().chain(stored.flatten());
+            let (listed, _) = tables::read_list(|| Ok(stored.next()), drop).expect("a list");
+            assert!(listed == ids, "{count}");
+            let (mut reader, at) = ChunkReader::new(&mut store, group(), chunks).expect("a header");
+            let mut read = Vec::new();
+            reader.read_to_end(&mut read).expect("read");
+            assert_eq!((&read[..], at), (&b"state"[..], position));
         }
     }
 

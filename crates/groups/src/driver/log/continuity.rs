@@ -258,7 +258,7 @@ impl Member {
         io.spawn_blocking(move || {
             let name = format!("{}-{slot}", unix_millis());
             let to = store.directory().join("set-aside").join(name);
-            let copied = store.back_up_with(
+            let copied = store.back_up_linked(
                 &to,
                 &[
                     mosaik_peers::util::IDENTITY_FILE,
