@@ -37,25 +37,27 @@ pub struct BackUp {
     pub identity: bool,
 }
 
-/// Refuses a target inside the topics' directory. Such a backup would copy itself until the disk is
-/// full.
+/// Refuses a target inside the directory of the topics or tables. Such a backup would copy itself
+/// until the disk is full, or be erased with a machine.
 fn check_target(from: &Path, to: &Path) -> Result<(), Refused> {
-    let topics = from
-        .join(mosaik_storage::segments::DIRECTORY)
-        .canonicalize();
+    let folders = [
+        mosaik_storage::segments::DIRECTORY,
+        mosaik_storage::tables::DIRECTORY,
+    ];
+    let mut folders = folders
+        .iter()
+        .filter_map(|name| from.join(name).canonicalize().ok());
     let existing = std::path::absolute(to)
         .map_err(Refused::new)?
         .ancestors()
         .find_map(|ancestor| ancestor.canonicalize().ok());
-    match topics.ok().zip(existing) {
-        Some((topics, existing)) if existing.starts_with(&topics) => {
-            Err(Refused::new(format_args!(
-                "{} is among the files to copy; choose another directory",
-                to.display()
-            )))
-        }
-        _ => Ok(()),
+    if existing.is_some_and(|existing| folders.any(|folder| existing.starts_with(folder))) {
+        return Err(Refused::new(format_args!(
+            "{} is among the files to copy; choose another directory",
+            to.display()
+        )));
     }
+    Ok(())
 }
 
 /// Refuses a bad target, and an identity that a node could not start with.

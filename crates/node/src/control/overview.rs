@@ -321,12 +321,17 @@ impl MemberOverview {
     }
 }
 
-/// Sums the sizes of the files directly in `directory` and of the topics' files, skipping any that
-/// vanish during the scan.
+/// Sums the sizes of the files directly in `directory` and of the topics' and tables' files,
+/// skipping any that vanish during the scan.
 pub(super) fn disk_bytes(directory: &Path) -> u64 {
     let entries = |directory: &Path| fs::read_dir(directory).into_iter().flatten().flatten();
-    let items = entries(&directory.join(mosaik_storage::segments::DIRECTORY))
-        .flat_map(|topic| entries(&topic.path()));
+    let items = [
+        mosaik_storage::segments::DIRECTORY,
+        mosaik_storage::tables::DIRECTORY,
+    ]
+    .into_iter()
+    .flat_map(|name| entries(&directory.join(name)))
+    .flat_map(|folder| entries(&folder.path()));
     let files = entries(directory)
         .chain(items)
         .filter_map(|entry| entry.metadata().ok().filter(fs::Metadata::is_file));

@@ -56,7 +56,7 @@ fn absent_objects(registry: &State, stored: &BTreeSet<GroupId>) -> BTreeSet<(Str
     absent.collect()
 }
 
-/// Verifies every record. `missing` checks the topics, which are a higher layer. Blocks.
+/// Verifies every record and table. `missing` checks the topics, which are a higher layer. Blocks.
 pub fn verify(
     backup: &Path,
     missing: impl FnOnce(&mut DiskStore) -> io::Result<Vec<String>>,
@@ -69,6 +69,7 @@ pub fn verify(
     let (mut founded, mut empty) = (BTreeSet::new(), Vec::new());
     for id in &ids {
         let stored = mosaik_groups::stored(&mut store, *id).map_err(Refused::new)?;
+        store.verify_attachments(*id).map_err(Refused::new)?;
         let is_alone = matches!(stored.status.voters().collect::<Vec<_>>()[..], [only] if Some(only.peer) == stored.node);
         if stored.status.lineage.is_none() {
             empty.push(*id);

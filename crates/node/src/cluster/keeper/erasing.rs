@@ -20,7 +20,7 @@ use {
     mosaik_peers::util::{GroupId, inspection::problem_kind, remove_directory},
     mosaik_primitives::ShortFmtExt,
     mosaik_state::cluster::{Fate, registry::Erased},
-    mosaik_storage::{DiskStore, LogStore, StoreError, WriteBatch, segments},
+    mosaik_storage::{DiskStore, LogStore, StoreError, WriteBatch, segments, tables},
     std::{
         collections::{BTreeMap, BTreeSet},
         fs, io,
@@ -53,8 +53,26 @@ pub(super) fn remove_group(store: &mut DiskStore, group: GroupId) -> io::Result<
     Ok(())
 }
 
+/// Blocks while a copy of the store may need the files of a snapshot that has been erased. The caller
+/// keeps backups out, but a member may be setting the store aside.
+pub(super) fn wait_until_copied(store: &DiskStore) {
+    while store.is_being_copied() {
+        thread::sleep(INTERVAL / 10);
+    }
+}
+
+/// Removes the tables of a group that the store no longer has. After a crash, the next start does.
+pub(super) fn remove_tables(store: &DiskStore, group: GroupId) -> io::Result<()> {
+    let directory = tables::directory(store.directory(), group);
+    if directory.try_exists()? {
+        wait_until_copied(store);
+    }
+    remove_directory(&directory)
+}
+
 fn remove(store: &mut DiskStore, group: GroupId) -> io::Result<()> {
     remove_group(store, group)?;
+    remove_tables(store, group)?;
     let topics = store.directory().join(segments::DIRECTORY);
     remove_directory(&topics.join(group.to_string()))
 }
@@ -281,6 +299,9 @@ impl Keeper {
                 for topics in ending.iter().filter_map(|group| group.shared.topics.get()) {
                     topics.close_files();
                 }
+                for tables in ending.iter().filter_map(|group| group.shared.tables.get()) {
+                    tables.close();
+                }
                 moved.iter().try_for_each(|id| remove_group(store, *id))?;
                 dropped.iter().try_for_each(|id| remove(store, *id))?;
                 Ok(&dropped | &moved)
@@ -304,10 +325,12 @@ impl Keeper {
         let unopened = self.unopened(b"");
         let mut groups = kept(&self.node.groups);
         // Skip programs' own state machines, which may be unable to save their state. Saving a
-        // machine can pause it, so a backup does not.
+        // machine can pause it, so a backup does not, unless the machine has tables: then the pause is
+        // short, and a long log would be most of what the backup uploads.
         groups.retain(|group| {
             group.shared.topics.get().is_some()
                 || matches!(group.config.hosting_mode, HostingMode::Described(_))
+                || group.shared.tables.get().is_some()
                 || is_purge && self.state.borrow().is_machine(group.id())
         });
         groups.retain(|group| !self.state.borrow().logs.is_moved(group.id()));
@@ -324,10 +347,25 @@ impl Keeper {
             if group.shared.status.lock().committed.is_zero() {
                 return Ok(());
             }
+            let purged = group.shared.tables.get().cloned();
+            let purged = purged.filter(|_| is_purge && !group.shared.is_dormant());
+            let not_purged = |error: io::Error| {
+                io::Error::new(
+                    error.kind(),
+                    format!("the tables of {label} cannot be purged: {error}"),
+                )
+            };
+            if let Some(tables) = &purged {
+                // This may rewrite many gigabytes, so it has no timeout.
+                tables.purge().await.map_err(not_purged)?;
+            }
             timeout(COMPACT_TIMEOUT, group.compact())
                 .await
                 .map_err(|_| io::Error::other(format!("the state of {label} cannot be saved")))?;
             let (_no_backup, drops) = (self.item_files.read().await, self.drops());
+            if let Some(tables) = &purged {
+                tables.sweep().await.map_err(not_purged)?;
+            }
             self.node
                 .groups
                 .with_store(move |_| {

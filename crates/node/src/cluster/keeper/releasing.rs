@@ -5,7 +5,12 @@
 //! which could otherwise regain its vote, and confirm again. Only then is the copy erased.
 
 use {
-    super::{INTERVAL, Keeper, erasing::remove_group, holding::Question, kept_of},
+    super::{
+        INTERVAL, Keeper,
+        erasing::{remove_group, remove_tables, wait_until_copied},
+        holding::Question,
+        kept_of,
+    },
     core::time::Duration,
     mosaik_groups::{Overview, keeping::HeldTopics, sweep::Scope},
     mosaik_peers::util::{GroupId, inspection::unix_millis, remove_directory},
@@ -233,8 +238,21 @@ impl Keeper {
             if !logs.is_empty() {
                 keeper.remove_items(store.directory(), &logs)?;
             }
-            let mut closed = members.iter().filter(|member| member.shared.has_ended());
-            closed.try_for_each(|member| remove_group(store, *member.id()))
+            // Remove the tables after the snapshot that lists them.
+            for member in &members {
+                let (id, tables) = (*member.id(), member.shared.tables.get());
+                if member.shared.has_ended() {
+                    if let Some(tables) = tables {
+                        tables.close();
+                    }
+                    remove_group(store, id)?;
+                    remove_tables(store, id)?;
+                } else if let Some(tables) = tables {
+                    wait_until_copied(store);
+                    tables.clear()?;
+                }
+            }
+            Ok(())
         });
         erased.await?;
         self.copies.stored.lock().retain(|id| !ids.contains(id));
