@@ -3,7 +3,7 @@
 use {crate::cargo, serde_json::Value, std::path::Path};
 
 /// These are servers, which do not end by themselves. Their tests run them.
-const SERVERS: [&str; 2] = ["bank", "sequencer"];
+const SERVERS: [&str; 3] = ["bank", "ledger", "sequencer"];
 
 /// The names of the example programs that run without arguments, sorted.
 pub(crate) fn list(root: &Path) -> Result<Vec<String>, String> {
