@@ -40,7 +40,8 @@ pub(crate) fn client() -> NetworkBuilder {
 pub(crate) struct Program {
     path: PathBuf,
     pub(crate) arguments: Vec<String>,
-    wait_ready: fn(&Process) -> Result<()>,
+    pub(crate) variables: Vec<(&'static str, String)>,
+    wait_ready: fn(&Process, Duration) -> Result<()>,
 }
 
 impl Program {
@@ -54,6 +55,7 @@ impl Program {
         Ok(Self {
             path: path.into(),
             arguments: line.split(' ').map(String::from).collect(),
+            variables: Vec::new(),
             wait_ready: wait_for_readyz,
         })
     }
@@ -63,12 +65,13 @@ impl Program {
         Ok(Self {
             path: env::current_exe()?,
             arguments: arguments.iter().copied().map(String::from).collect(),
+            variables: Vec::new(),
             wait_ready: wait_for_line,
         })
     }
 }
 
-fn wait_for_readyz(process: &Process) -> Result<()> {
+fn wait_for_readyz(process: &Process, timeout: Duration) -> Result<()> {
     let address = process.said_within(READY_TIMEOUT, |line| {
         let url = line.split_once("readiness is at")?.1;
         Some(url.split('/').nth(2)?.to_owned())
@@ -84,15 +87,15 @@ fn wait_for_readyz(process: &Process) -> Result<()> {
         if response.starts_with("HTTP/1.1 200") {
             return Ok(());
         }
-        if started.elapsed() > READY_TIMEOUT {
+        if started.elapsed() > timeout {
             return Err(format!("a server is not ready: {response}").into());
         }
         thread::sleep(POLL_INTERVAL);
     }
 }
 
-fn wait_for_line(process: &Process) -> Result<()> {
-    let ready = process.said_within(READY_TIMEOUT, |line| (line == READY).then_some(()));
+fn wait_for_line(process: &Process, timeout: Duration) -> Result<()> {
+    let ready = process.said_within(timeout, |line| (line == READY).then_some(()));
     Ok(ready.ok_or("a server is not ready")?)
 }
 
@@ -142,6 +145,7 @@ impl Fleet {
             .arg(&data)
             .arg("--node-name")
             .args(data.file_name())
+            .envs(self.program.variables.iter().cloned())
             .env_remove("MOSAIK_BACKUP_TO");
         let process = Process::start(piped(&mut command).stdin(Stdio::piped()));
         Server { process, data }
@@ -169,6 +173,16 @@ impl Fleet {
         self.servers[nth] = self.boot(self.servers[nth].data.clone());
     }
 
+    /// Kills all servers, and starts them again with their data.
+    pub(crate) fn kill_and_restart_all(&mut self) {
+        for server in &mut self.servers {
+            server.process.kill();
+        }
+        for nth in 0..self.servers.len() {
+            self.restart(nth);
+        }
+    }
+
     /// Kills a server, and erases its data and its identity.
     pub(crate) fn destroy_oldest(&mut self) -> Result<()> {
         let mut oldest = self.servers.remove(0);
@@ -177,7 +191,11 @@ impl Fleet {
     }
 
     pub(crate) fn wait_ready(&self, nth: usize) -> Result<()> {
-        (self.program.wait_ready)(&self.servers[nth].process)
+        self.wait_ready_within(nth, READY_TIMEOUT)
+    }
+
+    pub(crate) fn wait_ready_within(&self, nth: usize, timeout: Duration) -> Result<()> {
+        (self.program.wait_ready)(&self.servers[nth].process, timeout)
     }
 
     pub(crate) fn wait_all_ready(&self) -> Result<()> {

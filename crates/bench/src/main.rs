@@ -19,6 +19,8 @@ mod inspection;
 #[cfg(target_os = "linux")]
 mod keys;
 #[cfg(target_os = "linux")]
+mod ledger;
+#[cfg(target_os = "linux")]
 mod links;
 mod load;
 #[cfg(target_os = "linux")]
@@ -109,6 +111,8 @@ enum LinuxCommand {
     /// What a machine costs, and a sequencer through faults
     #[command(subcommand)]
     Machines(machines::Case),
+    /// A ledger whose transfers are in tables, on three servers
+    Ledger(ledger::Arguments),
     /// The HTTP API, beside etcd's gateway
     Http {
         /// The path of an optimised `mosaik`
@@ -164,6 +168,10 @@ fn parse_job(words: Vec<String>) -> Job {
 }
 
 fn main() -> ExitCode {
+    #[cfg(target_os = "linux")]
+    if let Some(server) = ledger::server() {
+        return server.main();
+    }
     let arguments = Arguments::parse();
     let outcome = match arguments.command {
         Some(command) => command.run(),
@@ -195,6 +203,7 @@ impl LinuxCommand {
             Self::RegionsNode { number, directory } => regions::run_node(number, directory),
             Self::Servers(case) => case.run(),
             Self::Machines(case) => case.run(),
+            Self::Ledger(arguments) => ledger::run(&arguments),
             Self::Http { tool } => http::run(&tool),
             Self::Keys { end } => keys::run(end),
             Self::Links => links::run(),
@@ -291,6 +300,9 @@ mod tests {
             &format!("servers peer {seed} file"),
             "machines faults",
             &format!("machines server chain1 {placement}"),
+            "ledger",
+            "ledger kept catch-up --transfers 100000 --callers 2 --seconds 1 --baseline ledger",
+            "ledger backup timers ids --backup-seconds 5 --timers 10 --ids 10",
             "http mosaik",
             "keys",
             "keys transfer",

@@ -140,7 +140,7 @@ fn check_direction(package: &Value) -> Vec<Violation> {
                 None if name == "mosaik-python" => {
                     internal && !["mosaik", "mosaik-cli", "mosaik-toolkit"].contains(&to)
                 }
-                None if to == "mosaik-cli" => name != "mosaik-examples",
+                None if to == "mosaik-cli" => !["mosaik-bench", "mosaik-examples"].contains(&name),
                 None if to == "mosaik-toolkit" => {
                     let programs = ["mosaik-bft", "mosaik-cli", "near-intents", "zipnet"];
                     name != "mosaik-http" && !programs.contains(&name)

@@ -56,7 +56,7 @@ async fn cycle(network: &Network, cluster: &Cluster, number: usize) -> Result<()
 }
 
 /// Counts allocated blocks. A file that a server removes meanwhile counts as empty.
-pub(super) fn disk_bytes(path: &Path) -> u64 {
+pub(crate) fn disk_bytes(path: &Path) -> u64 {
     let entries = fs::read_dir(path).into_iter().flatten().flatten();
     let inside: u64 = entries.map(|entry| disk_bytes(&entry.path())).sum();
     inside + fs::metadata(path).map_or(0, |file| file.blocks() * 512)

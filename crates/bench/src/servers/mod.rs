@@ -1,14 +1,14 @@
 //! `mosaik-bench servers`: what dropped objects, greedy clients, delayed items, repairs and backups cost servers, which are processes of their own.
 
 mod crowd;
-mod cycles;
+pub(crate) mod cycles;
 mod grants;
 mod growth;
 mod large;
 mod repairs;
 mod shares;
 mod traffic;
-mod uploads;
+pub(crate) mod uploads;
 mod work;
 mod writers;
 

@@ -25,12 +25,7 @@ pub(super) async fn run(network: &Network, options: &ToolOptions, fleet: &mut Fl
         format!("--backup-to={}", location.display()),
         format!("--backup-every={}s", options.interval),
     ]);
-    for server in &mut fleet.servers {
-        server.process.kill();
-    }
-    for nth in 0..fleet.servers.len() {
-        fleet.restart(nth);
-    }
+    fleet.kill_and_restart_all();
     let first = uploaded_bytes(fleet, 1, BACKUP_TIMEOUT)?;
     let stored = disk_bytes(&location);
     println!(
@@ -53,7 +48,7 @@ pub(super) async fn run(network: &Network, options: &ToolOptions, fleet: &mut Fl
 }
 
 /// Blocks until the servers have logged `count` backups, and returns the sum of their uploads.
-fn uploaded_bytes(fleet: &Fleet, count: usize, timeout: Duration) -> Result<u64> {
+pub(crate) fn uploaded_bytes(fleet: &Fleet, count: usize, timeout: Duration) -> Result<u64> {
     let upload = |line: String| {
         line.split_once(": uploaded ")?
             .1
