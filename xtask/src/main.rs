@@ -2,7 +2,7 @@
 //!
 //! CI runs `test`, `tidy`, `outside`, `python lint` and the programs that `examples` lists. `release` and `image` run
 //! before a release (see `CONTRIBUTING.md`). `compare` measures mosaik beside other systems (see
-//! `BENCHMARKS.md`). `container` builds an OCI image of the tool.
+//! `BENCHMARKS.md`), and `ledger` its tables. `container` builds an OCI image of the tool.
 //! mdBook calls `book-links`. The other commands are long test runs (see
 //! `docs/internals/testing.md`).
 
@@ -15,6 +15,7 @@ mod files;
 mod fuzz;
 mod guest;
 mod image;
+mod ledger;
 mod library;
 mod long_runs;
 mod manual;
@@ -75,6 +76,9 @@ enum Task {
     /// Measure mosaik beside other systems
     #[command(disable_help_flag = true)]
     Compare(Words),
+    /// Measure a ledger with tables beside one of an earlier release
+    #[command(disable_help_flag = true)]
+    Ledger(Words),
     /// Test other platforms in emulation
     #[command(override_usage = "cargo xtask platforms [arm | windows | cluster] [FILTER]...")]
     Platforms(Words),
@@ -205,6 +209,7 @@ fn run(root: &Path, task: Task) -> Result<()> {
         Task::Image { starts } => image::run(root, starts),
         Task::Confidential => confidential::run(root),
         Task::Compare(words) => compare::run(root, &words.all()),
+        Task::Ledger(words) => ledger::run(root, &words.all()),
         Task::Platforms(words) => platforms::run(root, &words.all()),
         Task::Variations => long_runs::variations(root),
         Task::Soak { runs } => soak::run(root, runs),
@@ -247,12 +252,14 @@ mod tests {
             ("test", "streams:: --lib"),
             ("compare", "--help"),
             ("compare", "--only idle --seconds 2"),
+            ("ledger", "kept --transfers 100000"),
             ("python bench", "--help"),
             ("book-links", "supports html"),
         ] {
             let line = format!("xtask {task} {passed}");
             let (Task::Test(words)
             | Task::Compare(words)
+            | Task::Ledger(words)
             | Task::BookLinks(words)
             | Task::Python(Python::Bench(words))) = Task::try_parse_from(line.split(' ')).unwrap()
             else {
