@@ -102,12 +102,11 @@ impl<'a> Loaded<'a> {
     }
 
     pub(super) async fn catch_up(&mut self, full_rate: f64) -> Result<()> {
-        let (load, began) = (self.pace(full_rate / 2.0), Instant::now());
+        let load = self.pace(full_rate / 2.0);
         sleep(self.arguments.window()).await;
-        let calm = began..Instant::now();
         // The loss may cause an election, which is no cost of the copy. So the load ends before the
         // loss, and begins again once the remaining servers answer.
-        let before = Latencies::of(&begun_in(&load.stop().await?, &calm))?;
+        let before = Latencies::of(&load.stop().await?)?;
         self.cluster.fleet.destroy_oldest()?;
         self.sender.send(1).await?;
 
