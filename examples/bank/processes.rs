@@ -1,8 +1,11 @@
 //! Runs the bank's servers as processes. Three grow to six and shrink to four, and are killed with
-//! SIGKILL while their shards move.
+//! SIGKILL while their shards move. The tests of the ledger share this binary.
 
 #[allow(dead_code, reason = "the test is only a client of the bank")]
 mod accounts;
+#[cfg(unix)]
+#[path = "../ledger/processes.rs"]
+mod ledger;
 
 use {
     accounts::{Accounts, Command, GIFT, Payment},
@@ -33,19 +36,38 @@ struct Servers {
     processes: BTreeMap<usize, Process>,
     client: Network,
     directory: TempDir,
+    /// Given the directory, returns a server's command without its seed and its data directory.
+    command: fn(&TempDir) -> std::process::Command,
+}
+
+fn bank_server(_: &TempDir) -> std::process::Command {
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_bank"));
+    command
+        .args(["server", "-n", "bank"])
+        .env("MOSAIK_PRESET", "isolated")
+        .env("MOSAIK_ROLE", "server:3");
+    command
 }
 
 impl Servers {
+    /// Starts only the client.
+    async fn new(network: &str, command: fn(&TempDir) -> std::process::Command) -> Self {
+        let builder = Network::builder(network).with_preset(Preset::Isolated);
+        Self {
+            processes: BTreeMap::new(),
+            client: builder.with_role(Role::Client).build().await.unwrap(),
+            directory: TempDir::new(network),
+            command,
+        }
+    }
+
     /// Starts a server, which finds the others through the client.
     fn start(&mut self, number: usize) {
         let address = self.client.local().addr();
         let seed = address.ip_addrs().find(|address| address.is_ipv4());
-        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_bank"));
+        let mut command = (self.command)(&self.directory);
         command
-            .args(["server", "-n", "bank"])
-            .env("MOSAIK_PRESET", "isolated")
             .env("MOSAIK_PEERS", seed.unwrap().to_string())
-            .env("MOSAIK_ROLE", "server:3")
             .env("MOSAIK_DATA_DIR", self.directory.file(number.to_string()));
         let process = Process::start(piped(without_proxies(&mut command)));
         self.processes.insert(number, process);
@@ -111,14 +133,8 @@ async fn balances(bank: &ClientOf<Accounts<1>>) -> Vec<u64> {
 // Guarantees: M6, M8, R10
 #[tokio::test]
 async fn every_balance_is_exact_after_kills_and_moves() {
-    let builder = Network::builder("bank").with_preset(Preset::Isolated);
-    let client = builder.with_role(Role::Client).build().await.unwrap();
-    let bank = Bank::client(&client).with_timeout(seconds(120));
-    let mut servers = Servers {
-        processes: BTreeMap::new(),
-        client,
-        directory: TempDir::new("bank"),
-    };
+    let mut servers = Servers::new("bank", bank_server).await;
+    let bank = Bank::client(&servers.client).with_timeout(seconds(120));
     (0..3).for_each(|number| servers.start(number));
     let open = |account| Command::Open {
         name: name(account),

@@ -75,7 +75,7 @@ fn pages_have_an_accounts_transfers_from_the_latest_to_the_first() {
     for transfer in &made {
         books.transfer(transfer).unwrap();
     }
-    for (before, numbers) in [(None, &[3, 2][..]), (Some(2), &[0]), (Some(0), &[])] {
+    for (before, numbers) in [(None, vec![3, 2]), (Some(2), vec![0]), (Some(0), vec![])] {
         let page = books.query(Query::Transfers {
             account: 1,
             before,
