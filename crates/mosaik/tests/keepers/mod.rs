@@ -32,6 +32,7 @@ mod signatures;
 mod spreading;
 mod steering;
 mod surroundings;
+mod tables;
 mod topics;
 mod workers;
 

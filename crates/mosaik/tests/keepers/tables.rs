@@ -1,0 +1,279 @@
+//! Machines whose tables have files: erasing rows, copying them, and damage while the servers run.
+//! The tests of `examples/ledger` kill real servers, and damage the files of stopped ones.
+#![cfg(unix)]
+
+use {
+    super::{
+        Site,
+        drops::{PRIVATE, has_traces},
+        launch,
+        machines::close,
+        ready, three,
+        topics::one_server,
+    },
+    crate::support::{start_node, succeeds, until, within},
+    core::{fmt::Write, ops::Range, time::Duration},
+    mosaik::{
+        Network,
+        keepers::Cluster,
+        machines::{ClientOf, Context, Error, Machine, Member, Table, Tables},
+    },
+    serde::{Deserialize, Serialize},
+    std::{fs, os::unix::fs::FileExt, path::PathBuf},
+    testkit::seconds,
+};
+
+const NAME: &str = "archive";
+const ROW_BYTES: usize = 64 << 10;
+/// So many rows fill one file, and leave some for the next.
+const ROWS: u32 = 136;
+/// The only row that contains [`PRIVATE`].
+const MARKED: u32 = 3;
+
+#[derive(Default, Serialize, Deserialize)]
+struct Archive {
+    texts: Table<u32, String>,
+    numbers: Table<u32, u32>,
+    /// Tells a replica that has applied the log from one that has copied a state.
+    #[serde(skip)]
+    has_applied_first_row: bool,
+}
+
+/// The machine makes up its rows, so that they are never in the log.
+#[derive(Serialize, Deserialize)]
+enum Command {
+    AddTexts(Range<u32>),
+    AddNumbers(Range<u32>),
+    Read(u32),
+    Remove(u32),
+    /// Only lengthens the log.
+    Pad(String),
+}
+
+#[derive(Serialize, Deserialize)]
+enum Query {
+    Text(u32),
+    SumOfFirst(u32),
+    HasAppliedFirstRow,
+}
+
+/// Returns a row's text, which compresses badly.
+fn text(key: u32) -> String {
+    let mut text = String::from(if key == MARKED { PRIVATE } else { "" });
+    let mut state = u64::from(key);
+    while text.len() < ROW_BYTES {
+        state = state.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1);
+        write!(text, "{state:016x}").unwrap();
+    }
+    text
+}
+
+impl Machine for Archive {
+    type Command = Command;
+    type Outcome = Option<String>;
+    type Query = Query;
+    type Answer = Option<String>;
+    type Output = ();
+
+    fn tables(&mut self, all: &mut Tables<'_>) {
+        all.add("texts", &mut self.texts);
+        all.add("numbers", &mut self.numbers);
+    }
+
+    fn apply(&mut self, command: Command, _: &mut Context<'_, Self>) -> Option<String> {
+        match command {
+            Command::AddTexts(keys) => {
+                self.has_applied_first_row |= keys.contains(&0);
+                keys.for_each(|key| self.texts.insert(&key, &text(key)).unwrap());
+            }
+            Command::AddNumbers(keys) => {
+                keys.for_each(|key| self.numbers.insert_new(&key, &1).unwrap());
+            }
+            Command::Read(key) => return self.texts.get(&key),
+            Command::Remove(key) => assert!(self.texts.remove(&key)),
+            Command::Pad(padding) => return Some(padding.len().to_string()),
+        }
+        None
+    }
+
+    fn query(&self, query: Query) -> Option<String> {
+        match query {
+            Query::Text(key) => self.texts.get(&key),
+            Query::SumOfFirst(count) => {
+                let rows = self.numbers.iter().take(count as usize);
+                Some(rows.map(|(_, number)| number).sum::<u32>().to_string())
+            }
+            Query::HasAppliedFirstRow => Some(self.has_applied_first_row.to_string()),
+        }
+    }
+}
+
+fn open(node: &Network) -> Member<Archive> {
+    Member::new(node, NAME).unwrap()
+}
+
+async fn execute(archive: &ClientOf<Archive>, command: Command) -> Option<String> {
+    let archive = archive.with_timeout(seconds(60));
+    archive.execute(command).await.unwrap()
+}
+
+async fn fill(archive: &ClientOf<Archive>) {
+    for first in (0..ROWS).step_by(8) {
+        execute(archive, Command::AddTexts(first..first + 8)).await;
+    }
+}
+
+/// Returns the finished files of the tables in the data directory `name`.
+fn files(site: &Site, name: &str) -> Vec<PathBuf> {
+    // A directory may not exist yet.
+    let list = |directory: PathBuf| {
+        let entries = fs::read_dir(directory).into_iter().flatten();
+        entries.map(|entry| entry.unwrap().path())
+    };
+    let is_finished = |file: &PathBuf| file.file_name().is_some_and(|name| name.len() == 65);
+    let groups = list(site.directory.file(name).join("tables"));
+    groups.flat_map(list).filter(is_finished).collect()
+}
+
+/// Waits until a member's own replica has answered for each key. No answer may be wrong.
+async fn check_rows(member: &Member<Archive>, keys: impl Iterator<Item = u32>) {
+    for key in keys {
+        let answer = within("an answer", async {
+            loop {
+                match member.query_local(Query::Text(key)).await {
+                    Err(Error::Unavailable(_)) => {}
+                    answer => break answer.unwrap(),
+                }
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        });
+        assert!(answer.await == Some(text(key)), "row {key} differs");
+    }
+}
+
+async fn purge(client: &Network) {
+    let cluster = Cluster::new(client);
+    within("all servers have purged", async {
+        while !cluster.purge().await.unwrap().pending.is_empty() {}
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_purge_erases_a_removed_row_from_every_file_and_keeps_the_others() {
+    let (site, server, client) = one_server().await;
+    let member = open(&server.node);
+    fill(&member).await;
+    until("a file has the row", || has_traces(&site, "a/tables")).await;
+    execute(&member, Command::Remove(MARKED)).await;
+    purge(&client).await;
+    assert!(!has_traces(&site, "a"));
+
+    // After a restart, no cache can answer in place of the files.
+    drop(member);
+    server.stop().await;
+    let server = launch(site.keeper("a", 1)).await;
+    let member = open(&server.node);
+    succeeds("online", member.online()).await;
+    check_rows(&member, (0..ROWS).filter(|key| *key != MARKED)).await;
+    assert_eq!(member.query_local(Query::Text(MARKED)).await, Ok(None));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_drop_erases_all_files_of_a_machines_tables() {
+    let (site, server, client) = one_server().await;
+    let member = open(&server.node);
+    fill(&member).await;
+    until("a file has the row", || has_traces(&site, "a/tables")).await;
+    close(member, &server).await;
+    let erasure = succeeds("a drop", Cluster::new(&client).drop(NAME)).await;
+    assert!(erasure.pending.is_empty(), "{erasure:?}");
+    assert!(!has_traces(&site, "a"));
+    assert!(files(&site, "a").is_empty());
+
+    let member = open(&server.node);
+    assert_eq!(execute(&member, Command::Read(0)).await, None);
+}
+
+/// Makes `first` replace its log, and checks that a new member on `node` copies all rows.
+async fn check_copy(first: &Member<Archive>, node: &Network) -> Member<Archive> {
+    for _ in 0..32 {
+        execute(first, Command::Pad("-".repeat(512 << 10))).await;
+    }
+    let second = open(node);
+    succeeds("online", second.online()).await;
+    check_rows(&second, 0..ROWS).await;
+    let has_replayed = second.query_local(Query::HasAppliedFirstRow).await;
+    assert_eq!(has_replayed, Ok(Some("false".to_owned())));
+    second
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_without_a_data_directory_copies_the_rows_of_one_with_files() {
+    let site = Site::new().await;
+    let durable = start_node(site.durable("a")).await;
+    let first = open(&durable);
+    fill(&first).await;
+    until("a file", || !files(&site, "a").is_empty()).await;
+    let in_memory = start_node(site.builder()).await;
+    drop(check_copy(&first, &in_memory).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_with_a_data_directory_makes_files_of_the_rows_of_one_without() {
+    let site = Site::new().await;
+    let in_memory = start_node(site.builder()).await;
+    let first = open(&in_memory);
+    fill(&first).await;
+    let durable = start_node(site.durable("a")).await;
+    let second = check_copy(&first, &durable).await;
+    until("a file", || !files(&site, "a").is_empty()).await;
+    check_rows(&second, 0..ROWS).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_bit_that_flips_on_a_running_server_is_in_no_result() {
+    let site = Site::new().await;
+    let (mut servers, client) = (three(&site).await, site.client().await);
+    let mut members: Vec<_> = servers.iter().map(|server| open(&server.node)).collect();
+    fill(&members[0]).await;
+    // With a removed row, the purge puts all others into files, and stores a snapshot.
+    execute(&members[0], Command::Remove(ROWS - 1)).await;
+    purge(&client).await;
+
+    // A restart empties the caches, which would hide the damage.
+    drop(members.pop());
+    servers.pop().unwrap().stop().await;
+    let server = launch(site.keeper("c", 3)).await;
+    let member = open(&server.node);
+    succeeds("online", member.online()).await;
+    let size = |file: &PathBuf| fs::metadata(file).unwrap().len();
+    let path = files(&site, "c").into_iter().max_by_key(size).unwrap();
+    let mut damaged = fs::read(&path).unwrap();
+    let middle = damaged.len() / 2;
+    damaged[middle] ^= 1;
+    let file = fs::OpenOptions::new().write(true).open(&path).unwrap();
+    file.write_all_at(&damaged[middle..=middle], middle as u64)
+        .unwrap();
+
+    for key in 0..ROWS - 1 {
+        let outcome = execute(&member, Command::Read(key)).await;
+        assert!(outcome == Some(text(key)), "row {key} differs");
+    }
+    check_rows(&member, 0..ROWS - 1).await;
+    let is_replaced = || !fs::read(&path).is_ok_and(|bytes| bytes == damaged);
+    until("the file is replaced", is_replaced).await;
+    ready(&server.node).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_query_over_too_many_rows_is_refused_and_the_next_one_is_answered() {
+    let (_site, server, client) = one_server().await;
+    let _member = open(&server.node);
+    let archive = ClientOf::<Archive>::new(&client, NAME).with_timeout(seconds(60));
+    execute(&archive, Command::AddNumbers(0..101_000)).await;
+    let refused = archive.query(Query::SumOfFirst(101_000)).await;
+    assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
+    let answer = archive.query(Query::SumOfFirst(99_000)).await;
+    assert_eq!(answer, Ok(Some("99000".to_owned())));
+}
