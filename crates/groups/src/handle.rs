@@ -269,6 +269,15 @@ impl<M: StateMachine> Group<M> {
         self.send_action(Action::Transfer(peer));
     }
 
+    /// Sets whether this member hands the leadership over, as one with a full disk does.
+    #[doc(hidden)]
+    pub fn set_unfit(&self, is_unfit: bool) {
+        let was_unfit = &self.0.shared.is_unfit;
+        if was_unfit.swap(is_unfit, core::sync::atomic::Ordering::Relaxed) != is_unfit {
+            self.send_action(Action::ReviewFitness);
+        }
+    }
+
     /// Continues the group from this member alone, after a majority of the voters has been lost for
     /// good.
     ///

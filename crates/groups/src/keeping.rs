@@ -106,15 +106,14 @@ pub trait HeldTopics: Send + Sync {
     fn sweep_files(&self) -> io::Result<()>;
 }
 
-/// What lower layers need from a machine whose tables are in files.
+/// What lower layers need from a machine's tables.
 pub trait HeldTables: Send + Sync {
+    /// Returns whether the tables have had a file.
+    fn has_files(&self) -> bool;
+
     /// Ends all writes to the directory, because the group has ended. May block, and may be called
     /// again.
     fn close(&self);
-
-    /// Removes all files of a dormant member, whose stored snapshot has been erased. The member must
-    /// be able to get a state again. May block.
-    fn clear(&self) -> io::Result<()>;
 
     /// Adds an entry to the log, and resolves once this member has rewritten its tables without the
     /// removed rows. The caller sets no timeout, so this must fail if it cannot go on.

@@ -270,7 +270,7 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Called when another member asks for a snapshot, whose files must then stay for a while.
+    /// Called before a snapshot is saved for another member, whose files must then stay for a while.
     #[doc(hidden)]
     fn lend_attachments(&self) {}
 

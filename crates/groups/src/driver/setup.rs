@@ -179,7 +179,7 @@ pub struct Shared {
     /// Adds a collection's jobs or lock holders, or a machine's versions, to its report.
     pub describe: OnceLock<Box<Describe>>,
     pub topics: OnceLock<Box<dyn crate::keeping::HeldTopics>>,
-    /// Set only for a machine that has tables on disk.
+    /// Set for every machine.
     pub tables: OnceLock<Arc<dyn crate::keeping::HeldTables>>,
     pub writes: FailedWrites,
     pub origin: Mutex<Option<crate::founding::directories::Origin>>,
@@ -189,6 +189,8 @@ pub struct Shared {
     pub(crate) stuck_calls: Mutex<u32>,
     /// Whether there are such calls. Can be read while `status` is locked.
     pub(crate) is_stuck: core::sync::atomic::AtomicBool,
+    /// Whether a machine cannot read or write its tables, so that another member should lead.
+    pub(crate) is_unfit: core::sync::atomic::AtomicBool,
     /// Set if the group is a machine's shard.
     pub(crate) shard: Option<(MachineShard, Arc<Logged>)>,
     /// When this member last gave up its side of a fork, and began to join the other.
@@ -225,6 +227,7 @@ impl Shared {
             is_outvoted: false.into(),
             stuck_calls: Mutex::new(0),
             is_stuck: false.into(),
+            is_unfit: false.into(),
             shard: None,
             merged_at: Mutex::default(),
             predecessors: Mutex::default(),

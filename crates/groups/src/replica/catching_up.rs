@@ -36,7 +36,8 @@ use {
 pub(super) struct CatchingUp<M: StateMachine> {
     session: Session<M::StateSync>,
     /// The log position of the snapshot that the consensus core asked this session to fetch.
-    position: Position,
+    /// `None` if the session replaces a lost state.
+    position: Option<Position>,
     target: Cursor,
     /// Warns while the session is slow. It has no time limit, because the state can be of any size.
     _warnings: Option<AbortOnDropHandle<()>>,
@@ -69,6 +70,20 @@ impl<M: StateMachine> Replica<M> {
         self.parts.touched &= self.catching_up.is_some();
         self.parts.source = peer_id(&source).unwrap_or(self.parts.outlet.local);
         let target = Cursor::new(position.term.into(), meta.commands.into());
+        self.begin_session(Some(position), target)
+    }
+
+    /// Fetches another member's state in place of one that the machine has lost. The entries that
+    /// are committed meanwhile wait, and those that the new state includes are then skipped.
+    fn replace_lost_state(&mut self) -> Result<(), Halted> {
+        let (target, parts) = (self.committed(), &mut self.parts);
+        guarded("command store", || parts.log.reset_to(Cursor::zero()))?;
+        parts.applying.reset_to(Cursor::zero());
+        parts.touched = true;
+        self.begin_session(None, target)
+    }
+
+    fn begin_session(&mut self, position: Option<Position>, target: Cursor) -> Result<(), Halted> {
         let (sync, parts) = (&self.sync, &mut self.parts);
         let session = guarded("state synchronisation", || {
             sync.create_session(parts, target, target.index(), Vec::new())
@@ -105,7 +120,7 @@ impl<M: StateMachine> Replica<M> {
         }
         let position = self.catching_up.take()?.position;
         self.is_partial = false;
-        Some(CaughtUp {
+        position.map(|position| CaughtUp {
             position,
             installed: false,
         })
@@ -175,6 +190,9 @@ impl<M: StateMachine> Replica<M> {
     /// Polls the state sync and returns the result of a finished session.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Result<Option<CaughtUp>, Halted> {
         self.poll_audit(cx);
+        if self.catching_up.is_none() && self.parts.machine.has_lost_state() {
+            self.replace_lost_state()?;
+        }
         let is_torn = self.is_torn();
         let (provider, parts) = (&mut self.provider, &mut self.parts);
         let reached = guarded("state synchronisation", || {
@@ -193,6 +211,10 @@ impl<M: StateMachine> Replica<M> {
             return Err(Halted::Other(why.into()));
         }
         let Poll::Ready(reached) = reached else {
+            if self.catching_up.is_none() && self.parts.machine.has_lost_state() {
+                // `review` has found the loss.
+                cx.waker().wake_by_ref();
+            }
             return Ok(None);
         };
         let Some(CatchingUp {
@@ -212,7 +234,7 @@ impl<M: StateMachine> Replica<M> {
             }
             self.notify_provider()?;
         }
-        Ok(Some(CaughtUp {
+        Ok(position.map(|position| CaughtUp {
             position,
             installed,
         }))

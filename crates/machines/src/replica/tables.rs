@@ -87,14 +87,11 @@ impl Replica {
         self.loss().is_none() && self.any_table(Rows::is_backlogged)
     }
 
-    /// Replaces a file that the store has found damaged. If no other member has the file, the state
-    /// is lost, or else the stored snapshot that needs the file must be replaced.
-    pub fn repair(&mut self, id: u128, damage: &str) {
-        let Err(why) = self.own.shelf.repair(id) else {
-            return;
-        };
+    /// Notes that a damaged file cannot be repaired. Either the state is then lost, or the stored
+    /// snapshot may need the file, and must be replaced.
+    pub fn note_unreadable(&mut self, id: u128, why: String) {
         if self.files().contains(&id) {
-            self.own.shelf.lose(format!("{damage}, and {why}"));
+            self.own.shelf.lose(why);
         } else {
             self.own.compactions += 1;
         }

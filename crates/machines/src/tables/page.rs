@@ -68,6 +68,16 @@ pub struct Window<'a> {
     pub bytes: usize,
 }
 
+impl Window<'_> {
+    /// Asks for all records.
+    pub const ALL: Self = Self {
+        start: &[],
+        end: super::key::END,
+        is_backward: false,
+        bytes: usize::MAX,
+    };
+}
+
 /// Records in the order of their keys, which is descending after a backward read.
 #[derive(Clone, Debug, Default)]
 pub struct Page {

@@ -43,7 +43,7 @@ pub trait Store: Send + Sync {
     /// Returns the file of a piece, unless that is missing or known to be damaged.
     fn open(&self, id: u128) -> Option<Arc<dyn File>>;
 
-    /// Returns a piece from another member, if one has it.
+    /// Returns a piece from another member, if one has records with this [id](Page::id).
     fn fetch(&self, id: u128) -> Option<Page>;
 
     /// Runs a job on another thread. A job that follows `failures` should wait first.
@@ -129,8 +129,8 @@ impl Shelf {
     }
 
     /// Replaces a damaged or missing file by another member's. Fails with the cause.
-    pub(crate) fn repair(&self, id: u128) -> Result<(Page, Option<Arc<dyn File>>), String> {
-        let page = self.store.fetch(id).filter(|page| page.id() == id);
+    pub(super) fn repair(&self, id: u128) -> Result<(Page, Option<Arc<dyn File>>), String> {
+        let page = self.store.fetch(id);
         let page = page.ok_or("no other member has supplied its rows")?;
         match self.store.write(id, &page) {
             Ok(file) => Ok((page, file)),

@@ -5,7 +5,7 @@
 //! and queries without one, and [`Outputs`] follows what the commands emit. A later build raises
 //! [`Machine::VERSION`], replaces the members one by one, and [activates](Client::activate) its
 //! rules. A machine can run as several [shards](Config::with_shards), which [call](Context::call)
-//! each other, and it can set [timers](Context::at).
+//! each other, and it can set [timers](Context::at). State that outgrows memory goes into [`Table`]s.
 //!
 //! ```
 //! use mosaik::machines::{Context, Machine};
@@ -62,8 +62,9 @@ pub use {
     declaration::Declaration,
     member::Member,
     mosaik_machines::{
-        Context, Error, InvalidPosition, MAX_OUTPUT_BYTES, Machine, OutputTooLarge, Position,
-        Skipped, Stopped, Term, Types,
+        AsKey, Context, Error, InvalidPosition, Key, KeyReader, KeyWriter, MAX_OUTPUT_BYTES,
+        Machine, OutputTooLarge, Position, Range, RowTooLarge, Skipped, Stopped, Table, Tables,
+        Term, Types,
     },
 };
 

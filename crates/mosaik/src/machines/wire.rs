@@ -80,6 +80,8 @@ pub(super) enum Request {
     PrepareActivation(u32),
     /// Lets timers and leaders' tasks run after a restore.
     Resume,
+    /// From another member, for the rows of the tables' file with this id.
+    File(u128),
 }
 
 /// Asks a shard for its side of a pair, and for its messages.
@@ -97,7 +99,8 @@ pub(super) struct Glance {
 impl Request {
     pub(super) const fn class(&self) -> Class {
         match self {
-            Self::Hello => Class::Handshake,
+            // A file is named by its content, so it may come from any history.
+            Self::Hello | Self::File(_) => Class::Handshake,
             Self::Version
             | Self::Query(_)
             | Self::Unsent(..)
@@ -126,6 +129,7 @@ impl Request {
             | Self::Query(_)
             | Self::Outputs(_)
             | Self::Pair(_)
+            | Self::File(_)
             | Self::RouteQuery(_) => Need::Read,
             Self::Execute(..) | Self::Unsent(..) | Self::RouteCommands(_) => Need::Write,
             Self::PrepareActivation(_) | Self::Activate(_) | Self::AcceptLoss | Self::Resume => {
@@ -175,6 +179,8 @@ pub(super) enum Answer {
     Routes(Vec<Result<Option<Shard>, Error>>),
     /// The version is not active, and all voters can run it.
     Prepared,
+    /// `None` if the member has no intact file with that id.
+    File(Option<Bytes>),
 }
 
 pub(super) fn unexpected() -> Refusal {

@@ -363,7 +363,7 @@ pub(super) fn media(directory: &Path, tables: &str, access: Access) -> Result<Me
 }
 
 #[cfg(unix)]
-fn sync_with_ancestors(directory: &Path) -> io::Result<()> {
+pub(crate) fn sync_with_ancestors(directory: &Path) -> io::Result<()> {
     // Sync the ancestors too, because the directory and its parents may have just been created.
     for (above, directory) in directory.canonicalize()?.ancestors().enumerate() {
         match File::open(directory).and_then(|directory| super::sync_file(&directory)) {
@@ -379,7 +379,7 @@ fn sync_with_ancestors(directory: &Path) -> io::Result<()> {
 
 /// Does nothing, because `File::open` cannot open directories outside Unix.
 #[cfg(not(unix))]
-fn sync_with_ancestors(_directory: &Path) -> io::Result<()> {
+pub(crate) fn sync_with_ancestors(_directory: &Path) -> io::Result<()> {
     Ok(())
 }
 

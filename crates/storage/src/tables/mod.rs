@@ -2,8 +2,11 @@
 //!
 //! A file is immutable, and is named after its *id*, which is a hash of its rows, and the *checksum*
 //! of its bytes. Members may have different bytes for one id. A stored snapshot begins with the ids
-//! that it needs, so installing the snapshot commits the files. Machines write, repair and sweep the
-//! files; the store only copies them.
+//! that it needs, so installing the snapshot commits the files. A machine writes and removes the
+//! files through its `folder`, and reads each `file`. The store only copies them.
+
+mod file;
+mod folder;
 
 use {
     bytes::{Buf, Bytes},
@@ -15,6 +18,7 @@ use {
     },
     xxhash_rust::xxh3::Xxh3,
 };
+pub use {file::TableFile, folder::Folder};
 
 /// The folder of a data directory that has a folder of files for each group with tables.
 pub const DIRECTORY: &str = "tables";

@@ -3,7 +3,7 @@
 
 use {
     crate::driver::member::Member,
-    core::time::Duration,
+    core::{sync::atomic::Ordering, time::Duration},
     mosaik_peers::util::Backoff,
     mosaik_primitives::time::Instant,
     mosaik_protocol::consensus::{Input, LogIndex, RoleName, Status},
@@ -44,8 +44,10 @@ impl Fitness {
 impl Member {
     /// Decides whether and when to hand over.
     pub(crate) fn review_fitness(&mut self, status: &Status, now: Instant) {
-        let is_unfit =
-            self.log.lacks_space() || self.shared.has_diverged() || self.shared.is_stuck();
+        let is_unfit = self.log.lacks_space()
+            || self.shared.has_diverged()
+            || self.shared.is_stuck()
+            || self.shared.is_unfit.load(Ordering::Relaxed);
         let (fitness, timeout) = (
             &mut self.log.fitness,
             self.config.consensus().election_timeout,

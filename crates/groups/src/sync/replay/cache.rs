@@ -94,6 +94,7 @@ impl SnapshotCache {
             None if self.saving.is_some() => return Lookup::Saving,
             None if position.index() < min_index || !self.has_capacity(now) => return Lookup::None,
             None => {
+                machine.lend_attachments();
                 if Handle::try_current().is_ok()
                     && let Some(frozen) = machine.freeze()
                 {

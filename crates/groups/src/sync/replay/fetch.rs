@@ -398,6 +398,12 @@ impl Fetch {
         self.received.clear();
     }
 
+    /// Drops a complete snapshot, and asks the other members before `from` again.
+    pub(super) fn retry_later(&mut self, from: PeerId, now: Instant) {
+        self.done();
+        self.give_up(from, now);
+    }
+
     /// Records that the snapshot from `from` could not be restored. Returns whether that has
     /// now happened with the snapshots of all `peers`.
     pub(super) fn refuse(&mut self, from: PeerId, peers: &[PeerId]) -> bool {

@@ -232,6 +232,10 @@ impl<M: StateMachine> LogReplaySession<M> {
             return false;
         };
         match restore(driver.state_machine_mut(), state) {
+            // No member has supplied a file of that snapshot. A later one may not need the file.
+            Ok(true) if driver.state_machine().has_lost_state() => {
+                self.state.retry_later(from, Instant::now());
+            }
             Ok(true) => {
                 driver.log_mut().reset_to(at);
                 driver.set_committed(at);

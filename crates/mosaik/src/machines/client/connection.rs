@@ -28,7 +28,7 @@ use {
     mosaik_primitives::Digest,
     mosaik_state::{
         cluster::{History, Timing},
-        request::{Kind, Repeat, Timeouts},
+        request::{Class, Kind, Repeat, Timeouts},
     },
     parking_lot::Mutex,
     std::sync::{Arc, Weak},
@@ -203,13 +203,13 @@ impl Connection {
 
     /// Sends a request once. Its values are encoded in `types`.
     #[mosaik_macros::precompiled]
-    pub(super) async fn ask(
+    pub(in crate::machines) async fn ask(
         &self,
         member: PeerId,
         types: Option<&Types>,
         request: Request,
     ) -> Result<Response, Refusal> {
-        let is_handshake = matches!(request, Request::Hello);
+        let is_handshake = request.class() == Class::Handshake;
         let (history, (lineage, _)) = {
             let known = self.known.lock();
             (known.history, known.lineage)

@@ -2,6 +2,7 @@
 
 use {
     super::{
+        files::Files,
         load::{Call, Load},
         penalty::Penalty,
         predecessor::{self, MARKER, Predecessor},
@@ -12,6 +13,7 @@ use {
         convert::Infallible,
         panic::AssertUnwindSafe,
         sync::atomic::{AtomicU64, Ordering},
+        time::Duration,
     },
     mosaik_groups::{
         ApplyContext, Halted, LeadershipPreference, LogReplaySync, StateMachine, panic_text,
@@ -26,6 +28,9 @@ use {
     std::{io, panic::catch_unwind, sync::Arc, time::Instant},
     tokio::sync::{Notify, watch},
 };
+
+/// How often a member whose tables cannot be written looks whether they have been.
+const ROOM_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A query from the member's tasks to its replica.
 #[derive(Clone, Debug)]
@@ -125,6 +130,7 @@ impl Published {
 pub(super) struct Adapter {
     replica: Replica,
     published: Published,
+    files: Arc<Files>,
     signature: UniqueId,
     /// The prefix of every entry and snapshot. Empty unless the group has had a predecessor.
     marker: &'static [u8],
@@ -139,6 +145,7 @@ impl Adapter {
     pub(super) fn new(
         replica: Replica,
         published: Published,
+        files: Arc<Files>,
         predecessor: Option<(Box<dyn Predecessor>, Types)>,
     ) -> Self {
         let (signature, marker) = match &predecessor {
@@ -148,6 +155,7 @@ impl Adapter {
         Self {
             replica,
             published,
+            files,
             signature,
             marker,
             predecessor,
@@ -172,6 +180,17 @@ impl Adapter {
             *shown = status;
             has_changed
         });
+    }
+
+    /// Waits while the other members commit more than this one's disk takes.
+    fn await_room(&mut self) {
+        while self.replica.is_backlogged()
+            && self.replica.stopped().is_none()
+            && !self.files.is_abandoned()
+        {
+            self.publish();
+            std::thread::sleep(ROOM_INTERVAL);
+        }
     }
 
     fn run(
@@ -225,6 +244,7 @@ impl StateMachine for Adapter {
     }
 
     fn apply_batch(&mut self, commands: impl IntoIterator<Item = Raw>, context: &dyn ApplyContext) {
+        self.await_room();
         let (began, skips) = (Instant::now(), self.replica.skips().0);
         for Raw(command) in commands {
             if self.failure.is_some() {
@@ -312,6 +332,7 @@ impl StateMachine for Adapter {
         Some(Self {
             replica: self.replica.freeze()?,
             published: Published::default(),
+            files: Arc::clone(&self.files),
             predecessor: None,
             failure: self.failure.clone(),
             ..*self
@@ -352,7 +373,22 @@ impl StateMachine for Adapter {
         self.predecessor.is_some() || self.replica.serving().is_ok()
     }
 
+    fn attachments(&self) -> Vec<u128> {
+        self.files.stage(self.replica.files())
+    }
+
+    fn lend_attachments(&self) {
+        self.files.lend(self.replica.files());
+    }
+
+    fn has_lost_state(&self) -> bool {
+        self.replica.loss().is_some()
+    }
+
     fn review(&mut self) -> Result<(), Halted> {
+        for (id, why) in self.files.take_unrepaired() {
+            self.replica.note_unreadable(id, why);
+        }
         if let Some(job) = self.replica.take_job() {
             // The job stores its result in the replica, which `duties::propose` keeps polling.
             drop(spawn_blocking(job));

@@ -1,4 +1,5 @@
-//! Turns a replica's status into problems: a pause, a skipped command, a restore, and a wrong clock.
+//! Turns a replica's status into problems: a pause, a skipped command, a restore, a wrong clock,
+//! and tables that cannot be read or written.
 //!
 //! The group itself reports a stuck call. A problem's detail can reach clients, so a panic's
 //! message goes only into `panic_message`.
@@ -77,9 +78,18 @@ pub(super) async fn report(host: Host) {
                 problem_kind::DIFFERING_CLOCKS,
                 status.clock_offset_ms.map(wrong_clock),
             ),
+            (
+                problem_kind::DAMAGED_TABLE,
+                status.loss.as_deref().map(damaged),
+            ),
+            (
+                problem_kind::NO_ROOM_FOR_ROWS,
+                status.write_failure.as_ref().map(|(_, why)| unwritten(why)),
+            ),
         ] {
             show(&host, kind, problem);
         }
+        (host.group).set_unfit(status.loss.is_some() || host.check_room().is_err());
         let expiry = skip.map(|(_, expiry)| expiry);
         let deadlines = [pausing.deadline(now), holding.deadline(now), expiry];
         sleep(REVIEW_INTERVAL).await;
@@ -162,6 +172,25 @@ fn restored(shard: &MachineShard) -> Problem {
              `mosaik machine resume {}`.",
             shard.name
         ),
+    })
+}
+
+fn damaged(why: &str) -> Problem {
+    report!(Problem {
+        is_error: true,
+        detail: format!("this member waits for another's state, because {why}"),
+        remedy:
+            "Check the disk, and start the other members. If none has an intact state, put the \
+                 file back and restart, or use `mosaik backup restore`."
+                .to_owned(),
+    })
+}
+
+fn unwritten(why: &str) -> Problem {
+    report!(Problem {
+        is_error: true,
+        detail: format!("the machine's tables cannot be written: {why}"),
+        remedy: "Free space, or repair the disk. The member keeps trying.".to_owned(),
     })
 }
 

@@ -3,6 +3,7 @@
 use {
     super::{
         adapter::{Adapter, Local, ReplicaAnswer, ReplicaQuery},
+        files::Files,
         load::{Call, Load},
         penalty::Penalty,
     },
@@ -38,6 +39,7 @@ pub(super) struct Host {
     pub(super) has_tasks: watch::Sender<bool>,
     pub(super) penalty: Penalty,
     pub(super) load: Arc<Load>,
+    pub(super) files: Arc<Files>,
 }
 
 impl Host {
@@ -95,6 +97,16 @@ impl Host {
             return Err(self.unavailable(&"the member has no leader"));
         }
         Ok(types)
+    }
+
+    /// Fails while the tables' new rows cannot be written, so that they do not fill the memory.
+    pub(super) fn check_room(&self) -> Result<(), Error> {
+        match &self.status.borrow().write_failure {
+            Some((true, why)) => Err(Error::Unavailable(format!(
+                "the machine's tables cannot be written: {why}"
+            ))),
+            _ => Ok(()),
+        }
     }
 
     /// Waits until the status meets `condition`. Returns `false` if the status will never change

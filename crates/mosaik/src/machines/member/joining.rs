@@ -3,6 +3,7 @@
 use {
     super::{
         adapter::{Adapter, Published},
+        files::{Files, Open},
         host::Host,
         load::Load,
         predecessor::{self, MARKER},
@@ -72,15 +73,19 @@ impl Joining<'_> {
         let skipped: Vec<_> = skipped.map(|(_, position)| *position).collect();
         let penalty = published.penalty.clone();
         let process = random_u64() as u32;
+        let files = Arc::new(Files::new());
+        let open = Open(Arc::clone(&files));
         let adapter = move || {
+            let files = open.files();
             let number = random_u64() << 32 | u64::from(process);
             let replica = Replica::new(own.clone(), member, number, &label)
                 .of_shard(shard)
+                .with_store(Arc::<Files>::clone(&files))
                 .with_running(Arc::clone(&running))
                 .skipping(skipped.clone())
                 .overruling(overruled);
             let predecessor = predecessor.as_ref().map(|make| (make(), own.types.clone()));
-            Adapter::new(replica, published.clone(), predecessor)
+            Adapter::new(replica, published.clone(), files, predecessor)
         };
         // A member can propose any entry, so it must meet the rule for keepers.
         let mut gate = config.member_rules(network);
@@ -106,6 +111,7 @@ impl Joining<'_> {
             .with_timings(timings)
             .with_state_machine_fn(adapter)
             .join_gated(&gate);
+        files.place(network.groups().tables_directory(group.id()));
         // If the node still has an earlier member's group, joining has dropped the new adapter,
         // which closes `status`.
         if status.has_changed().is_err() && !group.shared().has_ended() {
@@ -132,6 +138,7 @@ impl Joining<'_> {
             index,
             marker,
             load,
+            files,
             is_on_server: keeper.is_some(),
             has_tasks: watch::Sender::new(false),
             penalty,

@@ -8,7 +8,8 @@
 //! problems of `export` and `feed`. `leading` runs `export`, `feed`, `exchange` and the program's
 //! tasks while this member leads. `joining` and `running` start all of these. A
 //! `predecessor` is the plain state machine that a group had before it became a machine.
-//! `health` reports a shard's problems, and `load` its size and its times.
+//! `health` reports a shard's problems, and `load` its size and its times. `files` is where
+//! a shard's tables keep their pieces, and `upkeep` fetches, checks and removes those.
 
 mod activation;
 mod adapter;
@@ -16,6 +17,7 @@ mod duties;
 mod exchange;
 mod export;
 mod feed;
+mod files;
 mod health;
 mod host;
 mod joining;
@@ -28,6 +30,7 @@ mod running;
 pub(super) mod service;
 mod unsent;
 mod unstored;
+mod upkeep;
 
 use {
     super::{ClientOf, Config, Error, Machine, Term, client::Connection},

@@ -13,6 +13,7 @@ use {
         service::Service,
         unsent::Unsent,
         unstored::Unstored,
+        upkeep,
     },
     crate::machines::{
         Config, Error, Stopped,
@@ -126,6 +127,11 @@ impl Running {
             running.spawn(duties::report_disputes(host.clone()));
             running.spawn(health::report(host.clone()));
             running.spawn(load::refresh_gauges(host.clone()));
+            running.spawn(upkeep::run(
+                host,
+                network.groups(),
+                machine.to_shard(host.shard),
+            ));
             let exchange = Exchange {
                 host: host.clone(),
                 hosts: Arc::clone(&hosts),

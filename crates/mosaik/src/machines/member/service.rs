@@ -18,7 +18,7 @@ use {
         discovery::Discovery,
         peer::PeerInfo,
         tickets::{Denial, Policy},
-        util::{PeerId, inspection::node, prefix},
+        util::{PeerId, inspection::node, prefix, spawn_blocking},
     },
     mosaik_primitives::Digest,
     mosaik_state::{
@@ -266,8 +266,12 @@ impl Service {
         lineage: Option<Digest>,
         client: Option<&PeerInfo>,
     ) -> Result<Answer, Error> {
+        if let Request::File(id) = request {
+            return self.file(host, id, client).await;
+        }
         let active = self.online(host)?;
         Ok(match request {
+            Request::File(_) => unreachable!("the request has been answered"),
             Request::Pair(glance) => {
                 let keeper = self.live_keeper();
                 // Clients must not read the commands between shards.
@@ -350,6 +354,29 @@ impl Service {
         })
     }
 
+    /// Supplies a file even while this member does not serve, because members with different
+    /// damaged files can repair each other.
+    async fn file(
+        &self,
+        host: &Host,
+        id: u128,
+        client: Option<&PeerInfo>,
+    ) -> Result<Answer, Error> {
+        let is_member = |client: &PeerInfo| {
+            let is_trusted = self
+                .live_keeper()
+                .map_or(self.keeper.is_none(), |keeper| keeper.is_server(client));
+            is_trusted && !client.is_guest() && host.group.bonds().contains_peer(client.id())
+        };
+        if !client.is_some_and(is_member) {
+            let why = "only connected members may ask for a table's file";
+            return Err(Error::Unavailable(why.to_owned()));
+        }
+        let files = Arc::clone(&host.files);
+        let rows = spawn_blocking(move || files.supply(id)).await;
+        Ok(Answer::File(rows.map_err(|_| Error::Closed)?))
+    }
+
     fn holder(&self, client: Option<&PeerInfo>) -> Option<Holder> {
         Some(self.discovery.access()?.holder(client?)?.0)
     }
@@ -384,6 +411,7 @@ impl Service {
         client: Option<&PeerInfo>,
     ) -> Result<Answer, Error> {
         check_count(orders.len())?;
+        host.check_room()?;
         let holder = self.holder(client);
         // Scope ids to a service and sessions to a node, so that no client gets another's outcomes.
         let owner = holder.as_ref().map_or_default(Holder::id_scope);

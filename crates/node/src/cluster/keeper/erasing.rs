@@ -55,7 +55,7 @@ pub(super) fn remove_group(store: &mut DiskStore, group: GroupId) -> io::Result<
 
 /// Blocks while a copy of the store may need the files of a snapshot that has been erased. The caller
 /// keeps backups out, but a member may be setting the store aside.
-pub(super) fn wait_until_copied(store: &DiskStore) {
+fn wait_until_copied(store: &DiskStore) {
     while store.is_being_copied() {
         thread::sleep(INTERVAL / 10);
     }
@@ -330,7 +330,11 @@ impl Keeper {
         groups.retain(|group| {
             group.shared.topics.get().is_some()
                 || matches!(group.config.hosting_mode, HostingMode::Described(_))
-                || group.shared.tables.get().is_some()
+                || group
+                    .shared
+                    .tables
+                    .get()
+                    .is_some_and(|tables| tables.has_files())
                 || is_purge && self.state.borrow().is_machine(group.id())
         });
         groups.retain(|group| !self.state.borrow().logs.is_moved(group.id()));

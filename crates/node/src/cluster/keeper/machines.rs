@@ -146,9 +146,13 @@ impl Keeper {
         let group = self.kept_group(id)?;
         let is_online = group.shared.is_online() && !group.shared.is_stuck();
         let is_current = is_online && group.catch_up().await;
-        let is_sound = [problem_kind::DIVERGED_REPLICA, problem_kind::PAUSED_SHARD]
-            .iter()
-            .all(|kind| group.shared.status.lock().problem(kind).is_none());
+        let is_sound = [
+            problem_kind::DIVERGED_REPLICA,
+            problem_kind::PAUSED_SHARD,
+            problem_kind::DAMAGED_TABLE,
+        ]
+        .iter()
+        .all(|kind| group.shared.status.lock().problem(kind).is_none());
         started(&group).filter(|_| is_current && is_sound)
     }
 

@@ -7,7 +7,7 @@
 use {
     super::{
         INTERVAL, Keeper,
-        erasing::{remove_group, remove_tables, wait_until_copied},
+        erasing::{remove_group, remove_tables},
         holding::Question,
         kept_of,
     },
@@ -238,19 +238,13 @@ impl Keeper {
             if !logs.is_empty() {
                 keeper.remove_items(store.directory(), &logs)?;
             }
-            // Remove the tables after the snapshot that lists them.
-            for member in &members {
-                let (id, tables) = (*member.id(), member.shared.tables.get());
-                if member.shared.has_ended() {
-                    if let Some(tables) = tables {
-                        tables.close();
-                    }
-                    remove_group(store, id)?;
-                    remove_tables(store, id)?;
-                } else if let Some(tables) = tables {
-                    wait_until_copied(store);
-                    tables.clear()?;
+            // A dormant member removes the files of its tables by itself.
+            for member in members.iter().filter(|member| member.shared.has_ended()) {
+                if let Some(tables) = member.shared.tables.get() {
+                    tables.close();
                 }
+                remove_group(store, *member.id())?;
+                remove_tables(store, *member.id())?;
             }
             Ok(())
         });

@@ -307,8 +307,11 @@ impl Keeper {
             is_broken: has(problem_kind::STALLED_DISK)
                 || matches!(status.halted, Some(Halted::Storage(_))),
             is_full: has(problem_kind::NO_ROOM_FOR_ITEMS)
+                || has(problem_kind::NO_ROOM_FOR_ROWS)
                 || stall.is_some_and(|stall| stall.needed_bytes.is_some()),
-            is_blocked: shared.is_stuck() || has(problem_kind::PAUSED_SHARD),
+            is_blocked: shared.is_stuck()
+                || has(problem_kind::PAUSED_SHARD)
+                || has(problem_kind::DAMAGED_TABLE),
             has_recovery: shared.has_history() && self.check_recovered(group).is_ok(),
             ..Surveyed::default()
         };
