@@ -30,6 +30,12 @@ static DESCRIPTORS: LazyLock<Arc<DescriptorTable>> =
 static SCANNED_BLOCKS: LazyLock<Arc<Cache>> =
     LazyLock::new(|| Arc::new(Cache::with_capacity_bytes(1 << 20)));
 
+/// The number of files that the process's tables have.
+static FILES: AtomicU64 = AtomicU64::new(0);
+/// A lookup in a whole filter and index takes half the time, but only while those are in the cache.
+/// Once there are this many files, further ones have them in small blocks.
+const MAX_WHOLE_FILTERS: u64 = 384;
+
 fn io_error(error: lsm_tree::Error) -> io::Error {
     match error {
         lsm_tree::Error::Io(error) => error,
@@ -46,8 +52,11 @@ pub(super) fn write<'a>(
     let writer = Writer::new(path.to_owned(), 0, 0).map_err(io_error)?;
     #[cfg(unix)]
     std::fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o600))?;
-    // With partitions, a lookup reads a few blocks, even if the filters outgrow the cache.
-    let mut writer = writer.use_partitioned_index().use_partitioned_filter();
+    // A hash index spares a lookup the search within a block.
+    let mut writer = (writer.use_data_block_hash_ratio(1.33)).use_data_block_restart_interval(8);
+    if FILES.load(Ordering::Relaxed) >= MAX_WHOLE_FILTERS {
+        writer = writer.use_partitioned_index().use_partitioned_filter();
+    }
     for (key, row) in records {
         let kind = row.map_or(ValueType::Tombstone, |_| ValueType::Value);
         let record = InternalValue::from_components(key, row.unwrap_or_default(), 0, kind);
@@ -70,6 +79,7 @@ struct Opened {
 impl Opened {
     fn new(path: PathBuf) -> Self {
         static COUNT: AtomicU64 = AtomicU64::new(0);
+        FILES.fetch_add(1, Ordering::Relaxed);
         Self {
             path,
             number: COUNT.fetch_add(1, Ordering::Relaxed),
@@ -96,6 +106,7 @@ impl Opened {
 
 impl Drop for Opened {
     fn drop(&mut self) {
+        FILES.fetch_sub(1, Ordering::Relaxed);
         // An open file would keep its blocks on the disk after its removal.
         DESCRIPTORS.remove_for_table(&(self.number, 0).into());
     }
