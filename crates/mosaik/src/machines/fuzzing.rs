@@ -1,10 +1,10 @@
-//! The entry point for fuzzing a machine's messages, entries and snapshots.
+//! The entry point for fuzzing a machine's messages, entries, snapshots and the rows of its files.
 
 use {
-    super::{Context, Machine, Position, wire},
+    super::{Context, Machine, Position, Table, Tables, wire},
     bytes::Bytes,
     mosaik_machines::{
-        Batch, Build, Encoded, Entry, Link, Order, Origin, Place, Replica, Timers, View,
+        Batch, Build, Encoded, Entry, Link, Order, Origin, Place, Replica, RowPage, Timers, View,
     },
     mosaik_node::cluster::positional::Message,
     mosaik_primitives::{Datum, Digest},
@@ -26,7 +26,7 @@ enum Tree {
 
 /// Stores and emits its commands, so that a client's values reach every encoder.
 #[derive(Default, Serialize, Deserialize)]
-struct Forest(Vec<Tree>);
+struct Forest(Vec<Tree>, Table<(String, u64), Tree>);
 
 impl Machine for Forest {
     type Command = Tree;
@@ -37,8 +37,13 @@ impl Machine for Forest {
 
     fn apply(&mut self, tree: Tree, cx: &mut Context<'_, Self>) -> bool {
         let is_emitted = cx.emit(&tree).is_ok();
+        let is_stored = self.1.insert(&(String::new(), self.1.len()), &tree).is_ok();
         self.0.push(tree);
-        is_emitted
+        is_emitted && is_stored
+    }
+
+    fn tables(&mut self, all: &mut Tables<'_>) {
+        all.add("trees", &mut self.1);
     }
 
     fn query(&self, tree: Tree) -> Tree {
@@ -109,7 +114,7 @@ fn serve(replica: &mut Replica, bytes: &Bytes) -> Option<Bytes> {
 }
 
 /// Returns whether each decoder has accepted `bytes`.
-pub(crate) fn decode(bytes: &[u8]) -> [bool; 7] {
+pub(crate) fn decode(bytes: &[u8]) -> [bool; 8] {
     let text = String::from_utf8_lossy(bytes);
     let (mut replica, _) = founded();
     let is_command = serve(&mut replica, &Bytes::copy_from_slice(bytes)).is_some();
@@ -125,6 +130,7 @@ pub(crate) fn decode(bytes: &[u8]) -> [bool; 7] {
         Message::<wire::Response>::decode(bytes).is_ok(),
         Link::parse(&text).is_some(),
         text.parse::<Position>().is_ok(),
+        RowPage::parse(bytes.to_vec()).is_some_and(|page| page.records().count() > 0),
     ]
 }
 
@@ -143,7 +149,11 @@ fn changed_messages_entries_and_snapshots_cause_no_panic() {
     let mut snapshot = Vec::new();
     replica.save(&mut snapshot).unwrap();
     let page = replica.outputs(0).unwrap();
+    let mut rows = RowPage::default();
+    rows.push(b"a", Some(b"row"));
+    rows.push(b"b", None);
     samples.extend([
+        rows.into_bytes().into(),
         snapshot.into(),
         page.outputs[0].link.to_string().into(),
         command.clone(),
@@ -166,7 +176,7 @@ fn changed_messages_entries_and_snapshots_cause_no_panic() {
     };
     samples.extend([Message(call).encode(), Message(response).encode()].map(Result::unwrap));
 
-    let mut accepted = [0; 7];
+    let mut accepted = [0; 8];
     for seed in 0..if testkit::all_variations() {
         200_000
     } else {

@@ -8,7 +8,7 @@ use {
         drops::{PRIVATE, has_traces},
         launch,
         machines::close,
-        ready, three,
+        problem, ready, three,
         topics::one_server,
     },
     crate::support::{start_node, succeeds, until, within},
@@ -20,7 +20,7 @@ use {
     },
     serde::{Deserialize, Serialize},
     std::{fs, os::unix::fs::FileExt, path::PathBuf},
-    testkit::seconds,
+    testkit::{seconds, small_disk},
 };
 
 const NAME: &str = "archive";
@@ -231,6 +231,7 @@ async fn a_member_with_a_data_directory_makes_files_of_the_rows_of_one_without()
     check_rows(&second, 0..ROWS).await;
 }
 
+// Guarantees: M9
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_bit_that_flips_on_a_running_server_is_in_no_result() {
     let site = Site::new().await;
@@ -263,6 +264,75 @@ async fn a_bit_that_flips_on_a_running_server_is_in_no_result() {
     check_rows(&member, 0..ROWS - 1).await;
     let is_replaced = || !fs::read(&path).is_ok_and(|bytes| bytes == damaged);
     until("the file is replaced", is_replaced).await;
+    ready(&server.node).await;
+}
+
+/// A member in memory has no files to supply, so the other one needs its whole state.
+// Guarantees: M9
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_whose_file_nobody_has_takes_another_state_while_running_and_at_its_start() {
+    let site = Site::new().await;
+    let in_memory = start_node(site.builder()).await;
+    let first = open(&in_memory);
+    fill(&first).await;
+    for _ in 0..32 {
+        execute(&first, Command::Pad("-".repeat(512 << 10))).await;
+    }
+    let durable = start_node(site.durable("a")).await;
+    let second = open(&durable);
+    succeeds("online", second.online()).await;
+    until("a file", || !files(&site, "a").is_empty()).await;
+    let is_replaced = || {
+        let is_intact = |path: &PathBuf| mosaik_storage::tables::is_intact(path).unwrap_or(false);
+        files(&site, "a").iter().any(is_intact)
+    };
+
+    fs::write(&files(&site, "a")[0], "damaged").unwrap();
+    // The other member has the outcome, if this one has none.
+    assert!(execute(&second, Command::Read(0)).await == Some(text(0)));
+    execute(&first, Command::AddTexts(ROWS..ROWS + 1)).await;
+    assert!(execute(&second, Command::Read(ROWS)).await == Some(text(ROWS)));
+    check_rows(&second, 0..ROWS).await;
+    until("a new file", is_replaced).await;
+
+    drop(second);
+    durable.close().await;
+    drop(durable);
+    fs::remove_dir_all(site.directory.file("a").join("tables")).unwrap();
+    let durable = start_node(site.durable("a")).await;
+    let second = open(&durable);
+    succeeds("online", second.online()).await;
+    check_rows(&second, 0..=ROWS).await;
+    until("a new file", is_replaced).await;
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_disk_refuses_commands_but_not_queries_until_there_is_room() {
+    const INSIDE: &str = "MOSAIK_TEST_SMALL_DISK";
+    if std::env::var(INSIDE).is_err() {
+        let test =
+            "keepers::tables::a_full_disk_refuses_commands_but_not_queries_until_there_is_room";
+        return small_disk::run_test(test, 320, (INSIDE, "1"));
+    }
+    let (site, server, _client) = one_server().await;
+    let member = open(&server.node);
+    succeeds("online", member.online()).await;
+    // The store still has room, and tables must leave that.
+    let filler = site.directory.file("filler");
+    fs::write(&filler, vec![1; 150 << 20]).unwrap();
+    execute(&member, Command::AddTexts(0..ROWS)).await;
+    let found = problem(&server.node, "tables cannot be written").await;
+    assert_eq!(found.kind, "no room for rows");
+    let impatient = member.with_timeout(Duration::from_millis(500));
+    let refused = impatient.execute(Command::Remove(0)).await;
+    assert!(matches!(refused, Err(Error::Unavailable(_))), "{refused:?}");
+    check_rows(&member, 0..ROWS).await;
+
+    fs::remove_file(filler).unwrap();
+    execute(&member, Command::Remove(0)).await;
+    assert_eq!(files(&site, "a").len(), 1);
+    check_rows(&member, 1..ROWS).await;
     ready(&server.node).await;
 }
 

@@ -340,3 +340,64 @@ impl Upkeep {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use {
+        super::*,
+        crate::{
+            Network, NetworkId,
+            machines::{Config, Context, Machine, Member},
+            network::Preset,
+        },
+    };
+
+    #[derive(Default, serde::Serialize, serde::Deserialize)]
+    struct Empty;
+
+    impl Machine for Empty {
+        type Command = ();
+        type Outcome = ();
+        type Query = ();
+        type Answer = ();
+        type Output = ();
+
+        fn apply(&mut self, (): (), _: &mut Context<'_, Self>) {}
+
+        fn query(&self, (): ()) {}
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_node_may_ask_for_files_only_once_it_is_a_member() {
+        let id = NetworkId::random();
+        let node = async || {
+            Network::builder(id)
+                .with_preset(Preset::Local)
+                .build()
+                .await
+                .unwrap()
+        };
+        let (holder, other) = (node().await, node().await);
+        let member = Member::<Empty>::new(&holder, "empty").unwrap();
+        let connection =
+            Connection::new(&other, "empty", &Config::default(), std::sync::Weak::new());
+        let ask = || connection.ask(holder.local().id(), None, Request::File(1));
+        let steps = async {
+            member.online().await.unwrap();
+            while connection.check_reachable().await.is_err() {
+                sleep(FETCH_RETRY_DELAY).await;
+            }
+            let refusal = ask().await.unwrap_err().to_string();
+            assert!(refusal.contains("only connected members"), "{refusal}");
+            let second = Member::<Empty>::new(&other, "empty").unwrap();
+            second.online().await.unwrap();
+            while !ask()
+                .await
+                .is_ok_and(|response| matches!(response.answer, Answer::File(None)))
+            {
+                sleep(FETCH_RETRY_DELAY).await;
+            }
+        };
+        timeout(testkit::seconds(60), steps).await.unwrap();
+    }
+}
