@@ -43,6 +43,19 @@ pub(crate) fn is_plain(shape: &Shape, bytes: &[u8]) -> bool {
     !has_names(bytes) && walk.value(0, MAX_DEPTH).is_some() && walk.rest.is_empty()
 }
 
+/// Finds a varint's last byte. For most, that needs no branch that depends on the length.
+#[inline]
+fn varint_len(bytes: &[u8]) -> Option<usize> {
+    const HIGH_BITS: u128 = u128::from_le_bytes([0x80; 16]);
+    let ends = bytes
+        .first_chunk()
+        .map(|first| !u128::from_le_bytes(*first) & HIGH_BITS);
+    match ends {
+        Some(ends @ 1..) => Some(ends.trailing_zeros() as usize / 8 + 1),
+        _ => Some(bytes.iter().position(|byte| *byte < 0x80)? + 1),
+    }
+}
+
 struct Walk<'a> {
     nodes: &'a [Node],
     rest: &'a [u8],
@@ -72,19 +85,24 @@ impl<'a> Walk<'a> {
     }
 
     /// Skips a value that may have `depth` further levels.
-    #[inline]
+    #[inline(always)]
+    #[expect(
+        clippy::inline_always,
+        reason = "a call would cost more than skipping a number"
+    )]
     fn value(&mut self, id: Id, depth: u32) -> Option<()> {
         self.values_left = self.values_left.checked_sub(1)?;
         let len = match &self.nodes[usize::from(id)] {
             Node::Number(Number::I8 | Number::U8) => 1,
             Node::Number(Number::F32) => 4,
             Node::Number(Number::F64) => 8,
-            Node::Number(_) => self.rest.iter().position(|byte| *byte < 0x80)? + 1,
+            Node::Number(_) => varint_len(self.rest)?,
             node => return self.other(node, depth.checked_sub(1)?),
         };
         self.take(len).map(drop)
     }
 
+    #[inline(never)]
     fn other(&mut self, node: &'a Node, depth: u32) -> Option<()> {
         match node {
             Node::Unit => Some(()),
