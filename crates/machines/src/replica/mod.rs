@@ -499,10 +499,11 @@ impl Replica {
         }))
     }
 
-    /// Returns the program's machine, once that has been founded, and unless a panic has torn it.
+    /// Returns the program's machine, once that has been founded, and unless a panic or a loss has torn it.
     #[cfg(feature = "simulation")]
     pub(crate) fn machine(&self) -> Option<&dyn core::any::Any> {
-        let program = self.program.as_ref().filter(|_| self.own.paused.is_none());
+        let is_whole = self.own.paused.is_none() && self.loss().is_none();
+        let program = self.program.as_ref().filter(|_| is_whole);
         Some(program?.machine())
     }
 

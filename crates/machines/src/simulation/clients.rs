@@ -137,6 +137,9 @@ impl World<'_> {
         {
             let ask = self.random.pick(queries);
             self.report.queries += u64::from(ask(&mut self.random, &process.replica, active)?);
+            if process.replica.loss().is_some() {
+                self.tell(node, Duration::ZERO, Happening::Nothing);
+            }
         }
         Ok(())
     }

@@ -98,7 +98,7 @@ impl World<'_> {
                 self.execute(process, &mut outputs)?;
             }
             self.review(process)?;
-            if process.inbox.is_empty() {
+            if process.inbox.is_empty() && !process.has_changed {
                 break;
             }
         }
@@ -125,7 +125,10 @@ impl World<'_> {
                     }
                     self.sync(process, Synced::Writes(token, count));
                 }
-                Output::Apply(entries) => self.apply(process, &entries)?,
+                Output::Apply(entries) => {
+                    process.committed.extend(entries);
+                    self.apply(process)?;
+                }
                 Output::Fetch {
                     from,
                     upto,
@@ -204,32 +207,53 @@ impl World<'_> {
         Ok(())
     }
 
-    fn apply(&mut self, process: &mut Process, entries: &[CommittedEntry]) -> Checked {
-        for CommittedEntry { entry, count, .. } in entries {
-            process.applied = entry.index;
-            if *count == 0 {
-                continue;
+    /// Applies the committed entries, as far as the member has a state and room for its files.
+    pub(super) fn apply(&mut self, process: &mut Process) -> Checked {
+        let before = process.applied;
+        while let Some(committed) = process.committed.pop_front() {
+            if committed.count > 0 && !self.apply_commands(process, &committed)? {
+                process.committed.push_front(committed);
+                break;
             }
-            let Ok(EntryBody::Commands(commands)) = entry.decode() else {
-                return Err(unexpected(process, entry));
-            };
-            let place = Place {
-                term: entry.term.0,
-                time_ms: commands.time.0,
-            };
-            for command in commands.iter() {
-                let latest_ms = self.true_time_ms() + MAX_SKEW_MS;
-                let reply = self.oracle.apply(process, &command, place, latest_ms)?;
-                let reply = process.replica.disclose(reply);
-                if process.replies.len() == MAX_REPLIES {
-                    process.replies.pop_front();
-                }
-                process.replies.push_back((process.replica.index(), reply));
-            }
-            process.has_changed = true;
+            process.applied = committed.entry.index;
         }
-        process.inbox.push_back(Input::Applied(process.applied));
+        if process.applied != before {
+            process.inbox.push_back(Input::Applied(process.applied));
+        }
         Ok(())
+    }
+
+    /// Returns whether the replica has all of the entry's commands.
+    fn apply_commands(
+        &mut self,
+        process: &mut Process,
+        committed: &CommittedEntry,
+    ) -> Checked<bool> {
+        let CommittedEntry { entry, before, .. } = committed;
+        if process.replica.loss().is_some() || process.replica.is_backlogged() {
+            return Ok(false);
+        }
+        let Ok(EntryBody::Commands(commands)) = entry.decode() else {
+            return Err(unexpected(process, entry));
+        };
+        let place = Place {
+            term: entry.term.0,
+            time_ms: commands.time.0,
+        };
+        process.has_changed = true;
+        for command in commands.iter().skip((process.position - before.0) as usize) {
+            process.position += 1;
+            let latest_ms = self.true_time_ms() + MAX_SKEW_MS;
+            let Some(reply) = self.oracle.apply(process, &command, place, latest_ms)? else {
+                return Ok(false);
+            };
+            let reply = process.replica.disclose(reply);
+            if process.replies.len() == MAX_REPLIES {
+                process.replies.pop_front();
+            }
+            process.replies.push_back((process.replica.index(), reply));
+        }
+        Ok(true)
     }
 
     fn proposal_ended(&mut self, process: &mut Process, id: u64, outcome: Outcome) -> Checked {

@@ -12,6 +12,8 @@ use {
 pub(super) struct Snapshot {
     pub(super) meta: SnapshotMeta,
     pub(super) bytes: Vec<u8>,
+    /// The files of its tables.
+    pub(super) files: Vec<u128>,
 }
 
 #[derive(Clone)]
@@ -79,6 +81,15 @@ impl Disk {
 
     pub(super) const fn snapshot(&self) -> Option<&Rc<Snapshot>> {
         self.written.snapshot.as_ref()
+    }
+
+    /// Returns the snapshots from which the member may start after a crash.
+    pub(super) fn snapshots(&self) -> impl Iterator<Item = &Rc<Snapshot>> {
+        let staged = self.unsynced.iter().filter_map(|record| match record {
+            Record::Snapshot(snapshot) => Some(snapshot),
+            Record::Core(_) => None,
+        });
+        staged.chain(&self.durable.snapshot)
     }
 
     /// Returns the entries from `from` to `upto`, or none if the log lacks `from`.

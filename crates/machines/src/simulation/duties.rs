@@ -8,7 +8,7 @@ use {
         report::Checked,
         world::World,
     },
-    crate::{Timers, View},
+    crate::{Status, Timers, View},
     core::time::Duration,
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::Input,
@@ -38,10 +38,18 @@ impl Duties {
     }
 }
 
+/// Returns whether the tables' new rows cannot be written.
+pub(super) const fn lacks_room(status: &Status) -> bool {
+    matches!(status.write_failure, Some((true, _)))
+}
+
 impl World<'_> {
     pub(super) fn review(&mut self, process: &mut Process) -> Checked {
-        if core::mem::take(&mut process.has_changed) {
+        // A query can lose the state too.
+        let is_lost = process.replica.loss().is_some();
+        if core::mem::take(&mut process.has_changed) || is_lost != process.status.loss.is_some() {
             self.review_status(process)?;
+            self.apply(process)?;
         }
         self.review_era(process);
         self.review_snapshots(process)?;
@@ -61,6 +69,7 @@ impl World<'_> {
             self.later(process, takes, Happening::Job(job));
         }
         process.check_running()?;
+        self.start_jobs(process);
         let status = process.replica.status();
         if status == process.status {
             return Ok(());
@@ -72,8 +81,11 @@ impl World<'_> {
         }
         self.topic.noted = self.topic.noted.max(status.outputs - status.held_outputs);
         process.tasks.show(&status);
-        let has_wrong_clock = status.clock_offset_ms.is_some();
-        if has_wrong_clock && process.status.clock_offset_ms.is_none() && process.leads.is_some() {
+        if status.loss.is_some() && process.status.loss.is_none() {
+            self.begin_loss(process);
+        }
+        let is_unfit = |status: &Status| status.clock_offset_ms.is_some() || lacks_room(status);
+        if is_unfit(&status) && !is_unfit(&process.status) && process.leads.is_some() {
             process.inbox.push_back(Input::Transfer(None));
         }
         (process.status, process.duties.is_due) = (status, true);

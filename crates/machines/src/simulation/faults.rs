@@ -19,6 +19,7 @@ pub(super) enum Remedy {
     Reunite,
     StopLosing,
     SetClock,
+    MakeRoom(usize),
 }
 
 impl World<'_> {
@@ -36,9 +37,10 @@ impl World<'_> {
         let node = self.victim();
         match self.random.below(16) {
             0 => (0..self.members.len()).for_each(|node| self.crash_for_a_while(node)),
-            1 | 2 if self.survives_a_wipe() => {
+            1 | 2 if self.upkeep.fragile.is_none() && self.survives_a_wipe() => {
                 self.crash_for_a_while(node);
                 self.members[node].disk = Disk::default();
+                self.upkeep.drives.of(node).files.clear();
             }
             1..=3 => self.crash_for_a_while(node),
             4 | 5 => {
@@ -80,7 +82,7 @@ impl World<'_> {
     }
 
     /// Returns whether all members run, and know that all of them vote.
-    fn survives_a_wipe(&self) -> bool {
+    pub(super) fn survives_a_wipe(&self) -> bool {
         let statuses = (0..self.members.len()).map(|node| Some(self.process(node)?.core.status()));
         statuses.collect::<Option<Vec<_>>>().is_some_and(|all| {
             all.iter().all(|status| {
@@ -113,11 +115,13 @@ impl World<'_> {
             }
             Remedy::StopLosing => self.network.is_lossy = false,
             Remedy::SetClock => self.set_clock_error(0),
+            Remedy::MakeRoom(node) => self.upkeep.drives.of(node).is_full = false,
         }
         Ok(())
     }
 
     pub(super) fn end_faults(&mut self) -> Checked {
+        (0..self.members.len()).for_each(|node| self.upkeep.drives.of(node).end_faults());
         let each = (0..self.members.len()).flat_map(|it| [Remedy::Start(it), Remedy::Resume(it)]);
         each.chain([Remedy::Reunite, Remedy::StopLosing, Remedy::SetClock])
             .try_for_each(|remedy| self.remedy(remedy))

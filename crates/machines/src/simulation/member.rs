@@ -20,11 +20,12 @@ use {
     core::{fmt, time::Duration},
     mosaik_primitives::{Digest, time::Instant},
     mosaik_protocol::consensus::{
-        Config, Core, GroupKeyId, Input, LogIndex, PeerKey, Position, Token,
+        CommittedEntry, Config, Core, GroupKeyId, Input, LogIndex, PeerKey, Position, Token,
     },
     std::{
         collections::{BTreeMap, VecDeque},
         rc::Rc,
+        sync::Arc,
     },
 };
 
@@ -68,6 +69,12 @@ pub(super) struct Process {
 
     pub(super) replica: Replica,
     pub(super) applied: LogIndex,
+    /// The committed entries that wait for a state, or for room on the drive.
+    pub(super) committed: VecDeque<CommittedEntry>,
+    /// The number of commands that the replica has been given, or that its state came with.
+    pub(super) position: u64,
+    /// Until when another member may fetch these files.
+    pub(super) loan: (Duration, Vec<u128>),
     /// The latest replies, by their entries' indices.
     pub(super) replies: VecDeque<(u64, Reply)>,
     pub(super) status: Status,
@@ -106,6 +113,11 @@ pub(super) enum Happening {
     FetchSnapshot(Position),
     TakeSnapshot,
     Job(Job),
+    /// The background check finds that this file is damaged.
+    Check(u128),
+    AskForState,
+    /// Another member's state, with the number of its entries.
+    State(u64, Vec<u8>),
     Duties,
     /// The earliest timer may be due.
     Alarm,
@@ -161,7 +173,8 @@ impl Process {
 
     /// Returns the active version, if this member can execute commands.
     pub(super) fn online(&self) -> Option<&Types> {
-        self.leader.filter(|_| self.backlog.is_none())?;
+        self.leader
+            .filter(|_| self.backlog.is_none() && self.replica.loss().is_none())?;
         self.status.serving().ok()
     }
 
@@ -249,8 +262,12 @@ impl World<'_> {
             reads: BTreeMap::new(),
             replica: Replica::new(build, id, life, &format!("member {}", node + 1))
                 .of_shard(self.shard)
+                .with_store(Arc::new(self.upkeep.folder(node)))
                 .skipping(self.unwanted.clone()),
             applied: LogIndex::ZERO,
+            committed: VecDeque::new(),
+            position: 0,
+            loan: Default::default(),
             replies: VecDeque::new(),
             status: Status::default(),
             has_changed: true,
@@ -264,7 +281,15 @@ impl World<'_> {
         });
         self.members[node].life = Some(life);
         if let Some(snapshot) = snapshot {
+            self.upkeep.drives.of(node).unknown = None;
             self.load(&mut process, &snapshot)?;
+            if let Some(id) = self.upkeep.drives.of(node).unknown {
+                let facts = format!(
+                    "{} has removed the file {id:032x} of its snapshot",
+                    process.name()
+                );
+                return Err(Broken(Promise::Files, facts));
+            }
         }
         self.read_clock(&mut process);
         process.read_leadership();
@@ -279,6 +304,7 @@ impl World<'_> {
         let member = &mut self.members[node];
         (member.life, member.process) = (None, None);
         member.disk.crash(&mut self.random);
+        self.upkeep.drives.of(node).crash();
         self.review_links();
     }
 
@@ -317,6 +343,9 @@ impl World<'_> {
                 job();
                 process.has_changed = true;
             }
+            Happening::Check(id) => self.check_file(process, id),
+            Happening::AskForState => self.ask_for_state(process),
+            Happening::State(index, state) => self.take_state(process, index, &state)?,
             Happening::Duties => process.duties.ring(),
             Happening::Alarm => process.duties.ring_alarm(),
             Happening::Clock => self.read_clock(process),

@@ -25,6 +25,10 @@
 //! members share one process, and a run takes milliseconds. A machine that reads the date, or an
 //! environment variable, therefore gets the same value on all of them.
 //!
+//! Tables, timers and ids are kept in tiny simulated files, so that a short run has many merges. Files
+//! are damaged or lost, reads fail, and disks fill up, on one member at a time. That member repairs
+//! its files, or replaces its state. Invariants read tables without these faults.
+//!
 //! If the machine has timers, one member's clock is sometimes wrong, and all clocks leap forward to
 //! distant timers. The simulation leaves out grants, merges of forks, and restores from backups.
 
@@ -32,9 +36,11 @@ mod clients;
 mod clocks;
 mod consensus;
 mod disk;
+mod drives;
 mod duties;
 mod export;
 mod faults;
+mod losses;
 mod member;
 mod named;
 mod network;
@@ -51,6 +57,7 @@ mod shards;
 mod snapshots;
 mod tasks;
 mod upgrade;
+mod upkeep;
 mod world;
 
 pub use {

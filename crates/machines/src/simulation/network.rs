@@ -51,6 +51,8 @@ impl World<'_> {
     /// Lets the members notice their links. A lost link takes them longer.
     pub(super) fn review_links(&mut self) {
         for node in 0..self.members.len() {
+            self.upkeep.drives.of(node).link =
+                (self.network.sides[node], self.members[node].life.is_some());
             for peer in (0..self.members.len()).filter(|peer| *peer != node) {
                 let is_up = self.has_link(node, peer);
                 let delay = self.random.millis(if is_up { 1..40 } else { 10..1_500 });

@@ -4,6 +4,7 @@
 use {
     super::{
         Promise,
+        drives::inspect,
         member::{Name, Process},
         release::Release,
         report::{Broken, Checked},
@@ -135,14 +136,14 @@ impl<'a> Oracle<'a> {
     }
 
     /// Applies an entry to a process's replica, and checks its effects. No correct clock has passed
-    /// `latest_ms`.
+    /// `latest_ms`. Returns `None` if the entry has cost the member its state.
     pub(super) fn apply(
         &mut self,
         process: &mut Process,
         entry: &[u8],
         place: Place,
         latest_ms: u64,
-    ) -> Checked<Reply> {
+    ) -> Checked<Option<Reply>> {
         let (name, index) = (process.name(), process.replica.index() + 1);
         let first = self.entries.get(index as usize - 1).copied();
         let (mut hash, mut records) = (0, Vec::new());
@@ -156,8 +157,12 @@ impl<'a> Oracle<'a> {
             }
         };
         let Some(reply) = process.replica.apply_witnessed(entry, place, &mut witness) else {
-            return Err(process.check_running().expect_err("the member has stopped"));
+            return process.check_running().map(|()| None);
         };
+        if let Some(why) = process.replica.loss() {
+            let facts = format!("entry {index} has had a result on {name}, although {why}");
+            return Err(Broken(Promise::Files, facts));
+        }
         if reply == Reply::Withheld {
             records.clear();
         }
@@ -183,7 +188,7 @@ impl<'a> Oracle<'a> {
                 }
             }
         }
-        Ok(reply)
+        Ok(Some(reply))
     }
 
     fn describe(&self, ran: &Ran<'_>) -> Record {
@@ -283,15 +288,13 @@ impl<'a> Oracle<'a> {
             return Ok(());
         };
         let mut invariants = self.releases[process.release].invariants.iter();
-        invariants
-            .try_for_each(|check| check(machine))
-            .map_err(|why| {
-                let (name, index) = (process.name(), process.replica.index());
-                Broken(
-                    Promise::Invariant,
-                    format!("on {name} at entry {index}: {why}"),
-                )
-            })
+        inspect(|| invariants.try_for_each(|check| check(machine))).map_err(|why| {
+            let (name, index) = (process.name(), process.replica.index());
+            Broken(
+                Promise::Invariant,
+                format!("on {name} at entry {index}: {why}"),
+            )
+        })
     }
 
     /// Returns whether `found` is `value`. `hash` computes its fingerprint with its version's build.

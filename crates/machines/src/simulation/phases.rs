@@ -44,6 +44,7 @@ impl World<'_> {
         self.poll_outputs();
         self.publish_named()?;
         self.end_long_pause()?;
+        self.keep_files();
         let now = self.now();
         match self.phase {
             Phase::Founding => {
@@ -53,6 +54,7 @@ impl World<'_> {
                     if self.settings.has_faults {
                         let delay = self.random.millis(0..2_000);
                         self.queue.after(delay, Event::Fault);
+                        self.queue.after(delay, Event::FileFault);
                     }
                 }
             }

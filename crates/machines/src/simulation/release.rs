@@ -105,6 +105,12 @@ impl Release {
             let ask = |bytes| replica.query(&Encoded { types, bytes }, sender.as_deref());
             let broken = |promise, why| Broken(promise, format!("at a query: {why}"));
             match bytes.and_then(ask) {
+                Ok(Some(_)) | Err(Error::Invalid(_)) if let Some(why) = replica.loss() => {
+                    Err(broken(
+                        Promise::Files,
+                        format!("there was a result, although {why}"),
+                    ))
+                }
                 Ok(Some(answer)) => {
                     let answer = Codec::new(active.answer()).decode(&answer);
                     let answer = answer.map_err(|why| broken(Promise::Versions, why))?;
@@ -112,7 +118,7 @@ impl Release {
                     Ok(true)
                 }
                 Err(Error::Invalid(why)) => Err(broken(Promise::NoPanic, why)),
-                // The query is for another shard or version.
+                // The query is for another shard or version, or the state is lost.
                 Ok(None) | Err(_) => Ok(false),
             }
         }));

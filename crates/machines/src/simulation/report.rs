@@ -39,6 +39,16 @@ pub struct Report {
     pub loaded_snapshots: u64,
     /// The versions that were activated after the first.
     pub activations: u64,
+    /// The files that members have written for tables, timers and ids.
+    pub files: u64,
+    /// The background jobs that members have started, to write or merge such files.
+    pub merges: u64,
+    /// The attempts to write a file that a full disk or a crash has ended.
+    pub refused_files: u64,
+    /// The damaged or missing files that were replaced.
+    pub repairs: u64,
+    /// How often a member has needed another's state, because a file was beyond repair.
+    pub lost_states: u64,
 }
 
 impl Report {
@@ -58,11 +68,16 @@ impl Report {
         self.faults += other.faults;
         self.loaded_snapshots += other.loaded_snapshots;
         self.activations += other.activations;
+        self.files += other.files;
+        self.merges += other.merges;
+        self.refused_files += other.refused_files;
+        self.repairs += other.repairs;
+        self.lost_states += other.lost_states;
     }
 }
 
-/// What a simulation checks. If `AtMostOnce`, `Outputs`, `Terms`, `Consensus`, `Messages` or `Timers`
-/// fails, the defect is most likely mosaik's; please report it.
+/// What a simulation checks. If `AtMostOnce`, `Outputs`, `Terms`, `Consensus`, `Messages`, `Timers`
+/// or `Files` fails, the defect is most likely mosaik's; please report it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Promise {
@@ -88,6 +103,8 @@ pub enum Promise {
     Messages,
     /// A timer runs once and in order, and never early.
     Timers,
+    /// A table's file stays while it is needed, and a read that fails has no result.
+    Files,
 }
 
 impl fmt::Display for Promise {
@@ -104,6 +121,9 @@ impl fmt::Display for Promise {
             Self::Consensus => "the members keep one log",
             Self::Messages => "a command for a shard is applied once and in order",
             Self::Timers => "a timer runs once and in order, and never early",
+            Self::Files => {
+                "a table's files stay while they are needed, and a failed read has no result"
+            }
         })
     }
 }

@@ -4,6 +4,7 @@ use {
     super::{
         clients::Notice,
         consensus::Waiter,
+        duties::lacks_room,
         member::Process,
         world::{Event, World},
     },
@@ -37,7 +38,7 @@ pub(super) struct Response {
 
 impl World<'_> {
     pub(super) fn serve(&mut self, process: &mut Process, request: Request) {
-        let Some(active) = process.online() else {
+        let Some(active) = process.online().filter(|_| !lacks_room(&process.status)) else {
             let offline = Error::Unavailable("the member is offline".to_owned());
             return self.respond(process, request.pending, Err(offline));
         };

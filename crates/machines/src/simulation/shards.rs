@@ -6,6 +6,7 @@
 use {
     super::{
         Failure, Promise, Report, clocks,
+        drives::inspect,
         member::Happening,
         release::Release,
         report::{Broken, Checked},
@@ -195,7 +196,6 @@ fn check_final_invariants(worlds: &[World<'_>]) -> Checked {
     let machines: Vec<_> = machines.collect::<Option<_>>().expect("all members serve");
     let last = worlds[0].releases.last().expect("there is a release");
     let mut invariants = last.final_invariants.iter();
-    invariants
-        .try_for_each(|check| check(&machines))
+    inspect(|| invariants.try_for_each(|check| check(&machines)))
         .map_err(|why| Broken(Promise::Invariant, format!("at the end: {why}")))
 }

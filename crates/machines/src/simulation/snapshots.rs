@@ -59,11 +59,14 @@ impl World<'_> {
         if process.snapshots.is_saving
             || process.status.disputed.is_some()
             || process.replica.status().pause.is_some()
+            || process.replica.loss().is_some()
             || stored >= Some(process.applied)
         {
             return Ok(());
         }
-        let Some(meta) = process.core.snapshot_meta(process.applied) else {
+        // Another member's state may be ahead of this one's log.
+        let meta = process.core.snapshot_meta(process.applied);
+        let Some(meta) = meta.filter(|meta| meta.commands.0 == process.position) else {
             return Ok(());
         };
         let (copy, mut bytes) = (process.replica.freeze(), Vec::new());
@@ -72,7 +75,8 @@ impl World<'_> {
             let facts = format!("{} cannot save its state: {why}", process.name());
             return Err(Broken(Promise::Versions, facts));
         }
-        let snapshot = Rc::new(Snapshot { meta, bytes });
+        let files = process.replica.files();
+        let snapshot = Rc::new(Snapshot { meta, bytes, files });
         disk.write(Record::Snapshot(Rc::clone(&snapshot)));
         (process.snapshots.last, process.snapshots.is_saving) = (process.applied, true);
         let upto = LogIndex(process.applied.0.saturating_sub(kept));
@@ -80,12 +84,14 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Copies the snapshot that ends at `last` from any member in reach.
+    /// Copies the snapshot that ends at `last` from any member in reach, after its files.
     pub(super) fn fetch_snapshot(&mut self, process: &mut Process, last: Position) {
         let found = (0..self.members.len())
             .filter(|peer| self.has_link(process.node, *peer))
             .filter_map(|peer| self.members[peer].disk.snapshot())
             .find(|snapshot| snapshot.meta.last == last && process.core.wants_snapshot(last));
+        let folder = self.upkeep.folder(process.node);
+        let found = found.filter(|snapshot| snapshot.files.iter().all(|id| folder.obtain(*id)));
         let Some(snapshot) = found.cloned() else {
             return process.inbox.push_back(Input::SnapshotFailed(last));
         };
@@ -106,7 +112,11 @@ impl World<'_> {
     }
 
     pub(super) fn load(&mut self, process: &mut Process, snapshot: &Snapshot) -> Checked {
-        process.replica.restore(&snapshot.bytes);
+        if process.position <= snapshot.meta.commands.0 {
+            process.replica.restore(&snapshot.bytes);
+            process.position = snapshot.meta.commands.0;
+        }
+        process.committed.clear();
         process.applied = snapshot.meta.last.index;
         (process.snapshots.last, process.has_changed) = (process.applied, true);
         self.report.loaded_snapshots += 1;

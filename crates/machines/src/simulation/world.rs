@@ -5,6 +5,7 @@ use {
         Random, Report,
         clients::{Client, Notice},
         clocks::Clocks,
+        drives::Drive,
         export::{Publication, Topic},
         faults::Remedy,
         member::{Happening, Member},
@@ -15,6 +16,7 @@ use {
         release::Release,
         report::Checked,
         upgrade::Upgrade,
+        upkeep::Upkeep,
     },
     crate::{Build, Link, Position, Shard},
     core::time::Duration,
@@ -53,6 +55,7 @@ pub(super) enum Event {
     Commands,
     Publish(Publication),
     Fault,
+    FileFault,
     Crash(usize),
     Remedy(Remedy),
     Supervise,
@@ -82,6 +85,7 @@ pub(super) struct World<'a> {
     /// The positions of the commands that the operator has ordered members to skip.
     pub(super) unwanted: Vec<u64>,
     pub(super) upgrade: Upgrade,
+    pub(super) upkeep: Upkeep,
     pub(super) oracle: Oracle<'a>,
     pub(super) report: Report,
     /// The core's buffer, which is empty between steps.
@@ -96,7 +100,8 @@ impl<'a> World<'a> {
         shard: Shard,
         seed: u64,
     ) -> Self {
-        let mut random = Random::new(seed ^ (u64::from(shard.index) << 48));
+        let seed = seed ^ (u64::from(shard.index) << 48);
+        let mut random = Random::new(seed);
         let mut habits = Habits {
             has_topic: random.chance(0.5),
             missed_heartbeats: *random.pick(&[15, 50]),
@@ -128,6 +133,7 @@ impl<'a> World<'a> {
             clocks: Clocks::default(),
             unwanted: Vec::new(),
             upgrade: Upgrade::default(),
+            upkeep: Upkeep::new(members, seed),
             oracle: Oracle::new(releases),
             report: Report::default(),
             outputs: Outputs::new(),
@@ -140,7 +146,12 @@ impl<'a> World<'a> {
 
     pub(super) fn report(&self) -> Report {
         let received = self.oracle.received.values();
+        let drives = (0..self.members.len()).map(|node| self.upkeep.drives.of(node));
+        let sum = |count: fn(&Drive) -> u64| drives.clone().map(|drive| count(&drive)).sum();
         Report {
+            files: sum(|drive| drive.written),
+            repairs: sum(|drive| drive.repaired),
+            refused_files: sum(|drive| drive.refused),
             commands: self.oracle.client_commands,
             leader_commands: self.oracle.leader_commands,
             shard_commands: received.map(|commands| commands.len() as u64).sum(),
@@ -166,6 +177,7 @@ impl<'a> World<'a> {
                 Event::Commands => self.send_commands()?,
                 Event::Publish(publication) => self.store(&publication)?,
                 Event::Fault => self.inject_fault(),
+                Event::FileFault => self.inject_file_fault(),
                 Event::Crash(node) => self.crash_for_a_while(node),
                 Event::Remedy(remedy) => self.remedy(remedy)?,
                 Event::Supervise => self.supervise()?,
