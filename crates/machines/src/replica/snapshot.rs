@@ -140,6 +140,11 @@ impl Replica {
         }
         (self.program, self.own.digests) = (None, OwnDigests::default());
         self.undo = Undo::default();
+        // The stored snapshot may need the damaged files, and the log may have an activation that
+        // this member has not applied.
+        if self.loss().is_some() && !planted("keeps-damaged-snapshot") {
+            self.own.compactions += 1;
+        }
         self.own.shelf = self.own.shelf.renewed(self.own.shard.count);
         let Ok(rows) = tables.open(&mut ledger, &self.own.shelf) else {
             return Ok(());
