@@ -126,6 +126,8 @@ struct Own {
     shelf: Arc<Shelf>,
     /// Whether the copy for undoing may have files from before a purge.
     is_purging: bool,
+    /// Whether that copy may have a file that is beyond repair.
+    has_damaged_checkpoint: bool,
 }
 
 /// One member's copy of a machine.
@@ -170,6 +172,7 @@ impl Replica {
                 stopped: Arc::default(),
                 shelf: Shelf::new(Arc::new(Memory), 1),
                 is_purging: false,
+                has_damaged_checkpoint: false,
             },
             undo: Undo::default(),
         }

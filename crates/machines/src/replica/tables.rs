@@ -3,7 +3,7 @@
 use {
     super::{Ledger, Replica},
     crate::{
-        Stopped, Store,
+        Stopped, Store, planted,
         tables::{Rows, Shelf},
     },
     std::sync::Arc,
@@ -88,12 +88,13 @@ impl Replica {
     }
 
     /// Notes that a damaged file cannot be repaired. Either the state is then lost, or the stored
-    /// snapshot may need the file, and must be replaced.
+    /// snapshot and the copy for undoing may need the file, and must be replaced.
     pub fn note_unreadable(&mut self, id: u128, why: String) {
         if self.files().contains(&id) {
             self.own.shelf.lose(why);
         } else {
             self.own.compactions += 1;
+            self.own.has_damaged_checkpoint = !planted("keeps-damaged-checkpoint");
         }
     }
 
@@ -102,11 +103,13 @@ impl Replica {
         self.each_table_mut(Rows::purge);
     }
 
-    /// Takes over the results of merges. After a purge, lets go of the earlier files.
+    /// Takes over the results of merges. After a purge or damage, lets go of the earlier files.
     pub(super) fn tend_tables(&mut self) -> Result<(), Stopped> {
         self.each_table_mut(Rows::tend);
-        if self.own.is_purging && self.is_current() && !self.any_table(Rows::is_purging) {
-            self.own.is_purging = false;
+        let has_purged = self.own.is_purging && !self.any_table(Rows::is_purging);
+        if (has_purged || self.own.has_damaged_checkpoint) && self.is_current() {
+            self.own.is_purging &= !has_purged;
+            self.own.has_damaged_checkpoint = false;
             self.take_checkpoint()?;
         }
         Ok(())
