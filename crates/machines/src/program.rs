@@ -6,8 +6,9 @@ use {
         codec::Codec,
         context::{Call, Cause, Effect, Hashed},
         fingerprint::Fingerprint,
+        panics,
         requests::{check_key, decode_request, for_request},
-        tables::{self, Binding},
+        tables::{self, Binding, NamedRows, Shelf},
     },
     bytes::Bytes,
     core::{any::Any, fmt},
@@ -150,7 +151,16 @@ pub(crate) fn initial_state<M: Machine>(types: &Types) -> Result<Bytes, Error> {
         return Err(Error::Invalid(why.to_owned()));
     }
     let saved = codecs.state.encode_large(&machine);
-    saved.map_err(|why| Error::Invalid(codecs.misfit("the state")(why).to_string()))
+    let saved = saved.map_err(|why| Error::Invalid(codecs.misfit("the state")(why).to_string()))?;
+    if !types.tables().is_empty() {
+        // A row past a table's limits would otherwise halt every member at the founding entry.
+        let versions = core::slice::from_ref(types);
+        let mut tables = Binding::new(&Shelf::memory(), versions, NamedRows::new());
+        let bound = panics::catch(|| tables.bind(&mut machine, true));
+        let bound = bound.map_err(|panic| Error::Invalid(panic.message))?;
+        bound.map_err(|why| Error::Invalid(why.to_string()))?;
+    }
+    Ok(saved)
 }
 
 /// Decodes a state in the active version of `tables`.

@@ -97,7 +97,7 @@ impl Shelf {
     }
 
     /// Returns the shelf of the tables that belong to no replica.
-    pub(super) fn memory() -> Arc<Self> {
+    pub(crate) fn memory() -> Arc<Self> {
         static MEMORY: LazyLock<Arc<Shelf>> = LazyLock::new(|| Shelf::new(Arc::new(Memory), 1));
         Arc::clone(&MEMORY)
     }
