@@ -160,11 +160,13 @@ impl Rows {
             self.totals.stale_bytes = 0;
         }
         self.tend();
-        while let Some(merge) = self.overdue() {
+        while self.shelf.loss().is_none()
+            && let Some(merge) = self.overdue()
+        {
             merge.run();
             self.tend();
-            self.shelf.check();
         }
+        self.shelf.check();
     }
 
     pub(super) fn push_layer(&mut self, layer: Layer) {
