@@ -9,7 +9,7 @@ use {
         member::{Happening, Process},
         world::{Event, World},
     },
-    crate::{Entry, Store},
+    crate::{Entry, Store, planted},
     core::time::Duration,
     std::collections::BTreeSet,
 };
@@ -162,6 +162,7 @@ impl World<'_> {
             return;
         }
         let stored = self.members[node].disk.snapshots();
+        let stored = stored.filter(|_| !planted("sweeps-stored-files"));
         let mut needed: BTreeSet<_> = stored.flat_map(|snapshot| &snapshot.files).collect();
         if self.now() < process.loan.0 {
             needed.extend(&process.loan.1);

@@ -5,6 +5,7 @@ use {
         chain::{New, v1::Command},
         group::{Group, build, deposit, id},
         shards::v1::Relay,
+        tables,
         till::{self, Broken, at, submit},
     },
     mosaik_machines::{Entry, Link, Origin, Place, Replica, Shard},
@@ -21,7 +22,7 @@ const PINNED: [(&str, u64); 11] = [
     ("lead", 0x0e56_7619_8700_1e74),
     ("mark", 0x105d_dce3_04ca_ec5d),
     ("roll call", 0x9d0e_780f_0470_d7b7),
-    ("snapshot", 0x14e5_2ecd_a942_2a0f),
+    ("snapshot", 0xd2d8_0497_ca1d_2495),
     ("statement", 0x5d61_600c_a898_6407),
     ("stored", 0xf40c_a6ba_2504_8ee0),
     ("vote", 0x3621_3b12_1ee5_0484),
@@ -30,7 +31,7 @@ const PINNED: [(&str, u64); 11] = [
 const OF_SHARDS: [(&str, u64); 3] = [
     ("exchange", 0x216e_95ff_d12a_bda9),
     ("found shard", 0x684e_0a8e_f0a3_0c58),
-    ("snapshot", 0x86fb_c922_b1cf_c631),
+    ("snapshot", 0xf72d_9b0b_af7e_4513),
 ];
 
 const OF_TIMERS_AND_PANICS: [(&str, u64); 7] = [
@@ -39,8 +40,15 @@ const OF_TIMERS_AND_PANICS: [(&str, u64); 7] = [
     ("published", 0x83b0_d06c_52de_60ab),
     ("resume", 0x5f94_487a_d43b_fde4),
     ("skip", 0x10b6_7a82_9c6e_fb46),
-    ("snapshot", 0x648a_4e2c_613b_bc09),
+    ("snapshot", 0x3a36_a883_ecaf_de06),
     ("tick", 0xd3df_a174_ceb0_37c5),
+];
+
+const OF_TABLES: [(&str, u64); 4] = [
+    ("found", 0x90b7_b03a_d8c0_a7f4),
+    ("purge", 0xad1b_d5a5_d8f6_de1d),
+    ("snapshot", 0x1142_f394_317c_0eec),
+    ("vote", 0xccf6_45ad_099d_8c1e),
 ];
 
 const fn kind(entry: &Entry) -> &'static str {
@@ -125,7 +133,23 @@ fn the_entries_and_snapshots_of_timers_and_panics_keep_their_formats() {
     assert_pinned(found, &group, &OF_TIMERS_AND_PANICS);
 }
 
-/// The fixtures have the two histories above as 0.8.0 wrote them: a log, and a snapshot from its middle.
+#[test]
+fn the_types_digests_and_snapshots_of_tables_keep_their_formats() {
+    let mut group = tables::launched(1);
+    group.append(Entry::Purge);
+    let batch = till::batch(&group, 10, &[]);
+    group.append(Entry::Submit(batch));
+    group
+        .execute_as(Some(7), &tables::Command::Remove(0, 30))
+        .unwrap();
+    group.settle();
+    let types = group.active().id();
+    assert_eq!(types, 0x6483_795b_8d52_7867);
+    let found = BTreeMap::from([("snapshot", group.save(0))]);
+    assert_pinned(found, &group, &OF_TABLES);
+}
+
+/// The fixtures have the first two histories above as 0.8.0 wrote them: a log, and a snapshot from its middle.
 #[test]
 fn the_logs_and_snapshots_of_0_8_0_open() {
     type Fixture = (Vec<(Vec<u8>, u64, u64)>, Vec<u8>);

@@ -1,7 +1,10 @@
 //! [`Group`]: replicas over one plain log, for scripted histories.
 
 use {
-    crate::chain::{New, Old, v1::Command},
+    crate::{
+        chain::{New, Old, v1::Command},
+        folder::Folder,
+    },
     bytes::Bytes,
     core::time::Duration,
     mosaik_machines::{
@@ -10,6 +13,7 @@ use {
     },
     mosaik_primitives::{Datum, Digest},
     mosaik_state::topics::Turn,
+    std::sync::Arc,
 };
 
 pub(crate) fn build<M: Machine>() -> Build {
@@ -64,6 +68,8 @@ pub(crate) struct Group {
     pub(crate) wrong_clock: (usize, i64),
     /// The positions that the next processes are ordered to skip.
     pub(crate) unwanted: Vec<u64>,
+    /// The files of the first members. The others keep their tables in memory.
+    pub(crate) folders: Vec<Arc<Folder>>,
     processes: u64,
     sessions: u128,
 }
@@ -84,6 +90,7 @@ impl Group {
             unreachable: Vec::new(),
             wrong_clock: (0, 0),
             unwanted: Vec::new(),
+            folders: Vec::new(),
             processes: 0,
             sessions: 1 << 64,
         };
@@ -95,6 +102,17 @@ impl Group {
 
     pub(crate) fn of<M: Machine>(voters: usize) -> Self {
         let mut group = Self::unfounded(&vec![build::<M>(); voters]);
+        group.settle();
+        group
+    }
+
+    pub(crate) fn with_files<M: Machine>(voters: usize) -> Self {
+        let mut group = Self::unfounded(&[]);
+        group.voters = voters;
+        for member in 0..voters {
+            group.folders.push(Arc::default());
+            group.start(member, build::<M>(), None, None);
+        }
         group.settle();
         group
     }
@@ -129,6 +147,9 @@ impl Group {
             .of_shard(self.shard)
             .skipping(self.unwanted.clone())
             .overruling(overruled);
+        if let Some(folder) = self.folders.get(member) {
+            replica = replica.with_store(folder.clone());
+        }
         if let Some(snapshot) = snapshot {
             replica.restore(snapshot);
         }

@@ -2,8 +2,9 @@
 
 use {
     crate::{
-        chain::MISTAKE, clients as c, digests as d, escrow, outputs as o, panics as p,
-        seeded::whole_life, shapes as s, shards as h, timers as t, versions as v,
+        chain::MISTAKE, clients as c, digests as d, escrow, outputs as o, panics as p, plain,
+        seeded::whole_life, shapes as s, shards as h, tables as b, timers as t, twins,
+        versions as v,
     },
     mosaik_machines::simulation::Promise,
     mosaik_state::collections::planted::PLANTED,
@@ -25,10 +26,12 @@ const SCENARIOS: &[(&str, fn())] = &[
     ("drops-unstored-outputs", o::the_next_leader_gives_unnoted_outputs_the_same_ids),
     ("forgets-compactions", v::a_crash_between_the_activations_snapshot_and_its_compaction_is_made_up_for),
     ("forgets-ids", c::an_id_repeats_its_outcome_for_the_same_content_in_any_version),
+    ("forgets-removals", b::removed_rows_stay_away_and_new_ones_appear_among_them),
     ("forgets-sessions", c::a_repeated_batch_gets_its_outcome_across_a_snapshot_and_an_activation),
     ("forgets-skipped-ids", p::a_command_that_panics_everywhere_is_undone_and_ends_its_batch),
     ("forgets-while-catching-up", p::a_mended_build_that_replays_a_skip_goes_back_too),
     ("founds-at-own-version", v::a_group_starts_at_the_highest_version_that_its_founders_share),
+    ("hashes-no-tables", b::a_member_with_other_rows_stops),
     ("hides-gaps", o::a_reader_behind_the_members_tail_gets_a_gap),
     ("hides-lost-messages", h::a_shard_that_goes_back_stops_its_pairs_and_no_message_is_applied_twice),
     ("hides-skipped-calls", escrow::money_is_conserved_through_crashes_wrong_clocks_panics_and_an_upgrade),
@@ -40,9 +43,13 @@ const SCENARIOS: &[(&str, fn())] = &[
     ("ignores-records", d::a_majority_with_a_changed_rule_stops_and_the_last_correct_member_does_not),
     ("ignores-terms", c::a_reelected_leaders_pending_command_is_ignored),
     ("ignores-versions", v::the_entries_of_a_side_that_loses_a_merge_at_version_2_change_nothing),
+    ("keeps-damaged-checkpoint", b::a_member_lets_go_of_a_damaged_file_that_only_its_earlier_states_need),
+    ("keeps-damaged-snapshot", b::a_lost_state_is_replaced_once_its_files_can_be_fetched_and_is_then_stored),
+    ("keeps-filled-gaps", b::removed_rows_stay_away_and_new_ones_appear_among_them),
     ("keeps-its-report", p::a_report_does_not_count_for_the_state_of_a_later_snapshot),
     ("keeps-old-encoding", h::a_message_waits_for_its_version_and_is_converted_to_a_later_one),
     ("keeps-old-log", v::a_build_without_version_1_joins_through_the_activations_snapshot),
+    ("keeps-purged-rows", b::a_purge_leaves_no_replaced_or_removed_row),
     ("keeps-replaced-timers", t::timers_sleep_without_entries_and_run_once_in_order),
     ("keeps-torn-state", p::a_command_that_panics_everywhere_is_undone_and_ends_its_batch),
     ("pauses-alone", p::a_member_that_panics_alone_stops_at_the_next_record),
@@ -54,6 +61,7 @@ const SCENARIOS: &[(&str, fn())] = &[
     ("runs-any-version", v::a_spare_with_the_old_build_blocks_no_activation_and_never_serves),
     ("runs-late-batches", c::a_batch_that_arrives_after_the_next_one_is_skipped),
     ("saves-disputed", d::members_neither_serve_nor_save_while_no_majority_agrees),
+    ("saves-lost-state", b::a_failed_read_has_no_result_even_if_the_program_catches_it),
     ("saves-no-timers", t::timers_sleep_without_entries_and_run_once_in_order),
     ("saves-while-paused", p::a_command_that_panics_everywhere_is_undone_and_ends_its_batch),
     ("serves-disputed", d::members_neither_serve_nor_save_while_no_majority_agrees),
@@ -62,13 +70,17 @@ const SCENARIOS: &[(&str, fn())] = &[
     ("skips-new-history", o::after_a_restore_a_reader_gets_one_gap_and_then_the_whole_new_history),
     ("skips-settled-commands", p::an_order_to_skip_recorded_history_stops_only_its_member),
     ("skips-without-caller", p::a_timer_is_skipped_only_by_an_operator),
+    ("sweeps-stored-files", twins::tables_agree_with_maps_through_every_fault),
     ("takes-any-key", t::only_the_shard_of_its_key_takes_a_command_or_a_query),
     ("ticks-after-restore", t::timers_and_tasks_wait_after_a_restore),
     ("ticks-when-full", t::a_full_outbox_postpones_timers_and_drops_nothing),
+    ("trusts-caught-failures", b::a_failed_read_has_no_result_even_if_the_program_catches_it),
     ("trusts-changed-types", s::a_build_with_another_change_stops_before_it_applies_or_saves_anything),
     ("trusts-clients-bytes", c::bytes_that_do_not_decode_never_reach_the_log),
+    ("trusts-old-lookups", b::removed_rows_stay_away_and_new_ones_appear_among_them),
     ("trusts-old-statements", v::a_silent_voter_may_have_gone_back_to_the_old_build),
     ("trusts-one-clock", t::one_fast_clock_runs_no_timer_early),
+    ("trusts-own-decoding", plain::a_later_build_reads_every_accepted_command_as_the_same_value),
     ("trusts-snapshots", v::a_member_stops_at_a_snapshot_whose_values_it_would_lose),
     ("trusts-unknown-sessions", c::a_forgotten_sessions_batch_does_not_run_again),
 ];
@@ -156,6 +168,32 @@ fn the_simulation_of_timers_replies_and_panics_notices_planted_faults() {
     ] {
         PLANTED.set(fault);
         let failure = escrow::whole_life().run_seeds(0..30).expect_err(fault);
+        assert!(promises.contains(&failure.promise), "{fault}: {failure}");
+    }
+}
+
+#[test]
+fn the_simulation_of_tables_notices_planted_faults() {
+    for (fault, promises) in [
+        ("trusts-caught-failures", &[Promise::Files][..]),
+        ("sweeps-stored-files", &[Promise::Files]),
+        (
+            "forgets-removals",
+            &[Promise::Invariant, Promise::Determinism],
+        ),
+        (
+            "keeps-filled-gaps",
+            &[Promise::Invariant, Promise::Determinism],
+        ),
+        (
+            "trusts-old-lookups",
+            &[Promise::Invariant, Promise::NoPanic],
+        ),
+    ] {
+        PLANTED.set(fault);
+        let failure = (0..30)
+            .find_map(|seed| twins::run(seed).err())
+            .expect(fault);
         assert!(promises.contains(&failure.promise), "{fault}: {failure}");
     }
 }
