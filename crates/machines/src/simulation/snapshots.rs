@@ -93,6 +93,8 @@ impl World<'_> {
         let folder = self.upkeep.folder(process.node);
         let found = found.filter(|snapshot| snapshot.files.iter().all(|id| folder.obtain(*id)));
         let Some(snapshot) = found.cloned() else {
+            // Writing one of the files may have met a crash.
+            self.start_jobs(process);
             return process.inbox.push_back(Input::SnapshotFailed(last));
         };
         let record = Record::Snapshot(Rc::clone(&snapshot));
