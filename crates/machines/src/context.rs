@@ -146,7 +146,7 @@ impl<M: Machine> Context<'_, M> {
     /// # Panics
     /// Panics if the encoded command exceeds 256 KiB, or 1 MiB while applying a timer, a reply or
     /// a command from [`send`](Self::send). A client's command also panics if the shard has
-    /// 4 million timers, or 1 GiB of them.
+    /// 256 million timers or 64 GiB of them on servers, and 4 million or 1 GiB elsewhere.
     #[track_caller]
     pub fn at(&mut self, time: SystemTime, name: impl AsRef<[u8]>, command: &M::Command) {
         assert!(
