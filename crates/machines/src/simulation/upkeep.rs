@@ -29,11 +29,13 @@ pub(super) struct Upkeep {
 }
 
 impl Upkeep {
-    pub(super) fn new(members: usize, seed: u64) -> Self {
+    pub(super) fn new(members: usize, has_tables: bool, seed: u64) -> Self {
         let mut random = Random::new(!seed);
-        let mut generation_bytes = vec![*random.pick(&GENERATION_BYTES); members];
+        // Timers and ids alone do not justify the time that the smallest files take.
+        let sizes = &GENERATION_BYTES[if has_tables { 0 } else { 2 }..];
+        let mut generation_bytes = vec![*random.pick(sizes); members];
         if random.chance(0.3) {
-            generation_bytes.fill_with(|| *random.pick(&GENERATION_BYTES));
+            generation_bytes.fill_with(|| *random.pick(sizes));
         }
         Self {
             drives: Drives::new(members),

@@ -113,6 +113,7 @@ impl<'a> World<'a> {
         if !settings.has_faults {
             (members, habits.snapshot_entries, habits.max_sync_us) = (3, 10_000, 300);
         }
+        let has_tables = builds.iter().any(|build| !build.types.tables().is_empty());
         Self {
             releases,
             builds,
@@ -133,7 +134,7 @@ impl<'a> World<'a> {
             clocks: Clocks::default(),
             unwanted: Vec::new(),
             upgrade: Upgrade::default(),
-            upkeep: Upkeep::new(members, seed),
+            upkeep: Upkeep::new(members, has_tables, seed),
             oracle: Oracle::new(releases),
             report: Report::default(),
             outputs: Outputs::new(),
