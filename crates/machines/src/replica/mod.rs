@@ -126,6 +126,8 @@ struct Own {
     shelf: Arc<Shelf>,
     /// Whether the copy for undoing may have files from before a purge.
     is_purging: bool,
+    /// Whether that copy may have a file that is beyond repair.
+    has_damaged_checkpoint: bool,
 }
 
 /// One member's copy of a machine.
@@ -170,6 +172,7 @@ impl Replica {
                 stopped: Arc::default(),
                 shelf: Shelf::new(Arc::new(Memory), 1),
                 is_purging: false,
+                has_damaged_checkpoint: false,
             },
             undo: Undo::default(),
         }
@@ -499,10 +502,11 @@ impl Replica {
         }))
     }
 
-    /// Returns the program's machine, once that has been founded, and unless a panic has torn it.
+    /// Returns the program's machine, once that has been founded, and unless a panic or a loss has torn it.
     #[cfg(feature = "simulation")]
     pub(crate) fn machine(&self) -> Option<&dyn core::any::Any> {
-        let program = self.program.as_ref().filter(|_| self.own.paused.is_none());
+        let is_whole = self.own.paused.is_none() && self.loss().is_none();
+        let program = self.program.as_ref().filter(|_| is_whole);
         Some(program?.machine())
     }
 
