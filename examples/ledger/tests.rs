@@ -30,11 +30,11 @@ fn with_accounts(count: u128) -> Books {
 /// Checks that each account has the sums of its transfers, so that the debits equal the credits.
 fn audit(books: &Books) -> Result<(), String> {
     let mut sums = BTreeMap::<u128, Account>::new();
-    for (_, transfer) in books.transfers.iter() {
+    for (_, transfer) in &books.transfers {
         sums.entry(transfer.debit).or_default().debits += transfer.amount;
         sums.entry(transfer.credit).or_default().credits += transfer.amount;
     }
-    for (id, account) in books.accounts.iter() {
+    for (id, account) in &books.accounts {
         let expected = sums.remove(&id).unwrap_or_default();
         if account != expected {
             return Err(format!("account {id} has {account:?}, not {expected:?}"));

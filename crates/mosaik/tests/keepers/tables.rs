@@ -297,7 +297,6 @@ async fn a_member_whose_file_nobody_has_takes_another_state_while_running_and_at
 
     drop(second);
     durable.close().await;
-    drop(durable);
     fs::remove_dir_all(site.directory.file("a").join("tables")).unwrap();
     let durable = start_node(site.durable("a")).await;
     let second = open(&durable);
