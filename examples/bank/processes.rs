@@ -14,7 +14,7 @@ use {
         futures::future::join_all,
         keepers::{Cluster, Plan, PlanState, Role, Selection},
         machines::ClientOf,
-        network::Preset,
+        network::{NetworkBuilder, Preset},
         topics::Start,
     },
     std::{
@@ -51,12 +51,12 @@ fn bank_server(_: &TempDir) -> std::process::Command {
 
 impl Servers {
     /// Starts only the client.
-    async fn new(network: &str, command: fn(&TempDir) -> std::process::Command) -> Self {
-        let builder = Network::builder(network).with_preset(Preset::Isolated);
+    async fn new(client: NetworkBuilder, command: fn(&TempDir) -> std::process::Command) -> Self {
+        let builder = client.with_preset(Preset::Isolated);
         Self {
             processes: BTreeMap::new(),
             client: builder.with_role(Role::Client).build().await.unwrap(),
-            directory: TempDir::new(network),
+            directory: TempDir::new("servers"),
             command,
         }
     }
@@ -133,7 +133,7 @@ async fn balances(bank: &ClientOf<Accounts<1>>) -> Vec<u64> {
 // Guarantees: M6, M8, R10
 #[tokio::test]
 async fn every_balance_is_exact_after_kills_and_moves() {
-    let mut servers = Servers::new("bank", bank_server).await;
+    let mut servers = Servers::new(Network::builder("bank"), bank_server).await;
     let bank = Bank::client(&servers.client).with_timeout(seconds(120));
     (0..3).for_each(|number| servers.start(number));
     let open = |account| Command::Open {

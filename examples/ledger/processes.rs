@@ -4,10 +4,11 @@
 mod books;
 
 use {
-    super::{Servers, holders},
+    super::Servers,
     books::{Account, Answer, Books, Command, Query, Transfer},
     mosaik::{
-        keepers::{Cluster, PlanState},
+        Network,
+        keepers::{Cluster, Plan, PlanState},
         machines::ClientOf,
         network::control,
     },
@@ -23,6 +24,8 @@ use {
 
 /// The number of accounts that pay. As many others receive.
 const PAYERS: u64 = 8;
+/// Fewer accounts would stay in the snapshot, without a file.
+const ACCOUNTS: u64 = 12_000;
 /// Large numbers make large rows, so that fewer transfers fill a file.
 const LARGE: u128 = 1 << 127;
 const BATCH: u64 = 2_000;
@@ -87,14 +90,14 @@ struct Site {
 impl Site {
     /// Starts `count` servers, and opens the accounts.
     async fn start(count: usize, command: fn(&TempDir) -> process::Command) -> Self {
-        let mut servers = Servers::new("ledger", command).await;
+        let mut servers = Servers::new(Network::builder("ledger").open(), command).await;
         for name in ["run", "backups"] {
             let path = servers.directory.file(name);
             fs::DirBuilder::new().mode(0o700).create(path).unwrap();
         }
         (0..count).for_each(|number| servers.start(number));
         let ledger = ClientOf::<Books>::new(&servers.client, "ledger").with_timeout(seconds(120));
-        let open = Command::Open((0..2 * PAYERS).map(account).collect());
+        let open = Command::Open((0..ACCOUNTS).map(account).collect());
         assert_eq!(ledger.execute(open).await, Ok(vec![]));
         Self {
             servers,
@@ -249,14 +252,18 @@ async fn every_transfer_survives_a_kill_of_all_servers_and_reaches_a_blank_one()
     (0..3).for_each(|number| site.servers.start(number));
     site.send(100).await;
 
-    site.servers.wait_for_holders(3).await;
-    let before = holders(&Cluster::new(&site.servers.client).plan().await.unwrap());
+    let listed = |plan: &Plan| -> Vec<_> {
+        let listed = plan.servers.iter().filter(|server| server.is_listed);
+        listed.map(|server| server.id).collect()
+    };
+    site.wait_healthy().await;
+    let before = listed(&Cluster::new(&site.servers.client).plan().await.unwrap());
     site.servers.processes.remove(&0).unwrap().kill();
     fs::remove_dir_all(site.data(0)).unwrap();
     site.servers.start(3);
     let is_replaced = async |cluster: Cluster| {
         cluster.plan().await.is_ok_and(|plan| {
-            let now = holders(&plan);
+            let now = listed(&plan);
             let has_newcomer = now.iter().any(|server| !before.contains(server));
             plan.state == PlanState::Steady && now.len() == 3 && has_newcomer
         })
@@ -301,6 +308,7 @@ async fn a_missing_file_is_repaired_from_another_server() {
     check_repair(Damage::Missing).await;
 }
 
+// Guarantees: M9
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_single_server_refuses_requests_until_its_damaged_file_is_put_back() {
     let mut site = Site::start(1, single).await;
