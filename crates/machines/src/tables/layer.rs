@@ -83,16 +83,21 @@ impl Layer {
             }
             Body::Written(lanes) => lanes,
         };
-        let mut latest = None;
-        for piece in lanes.iter().filter_map(|lane| first_from(lane, key)) {
-            let summary = &piece.summary;
-            if *summary.first <= *key
-                && latest.is_none_or(|(generation, _)| generation < summary.generation)
-                && let Some(has_row) = piece.get(key, row, shelf)?
-            {
-                latest = Some((summary.generation, has_row));
+        // Ask the newest piece first. Any later read could overwrite the row, even one that fails.
+        let mut before = u64::MAX;
+        loop {
+            let pieces = lanes.iter().filter_map(|lane| first_from(lane, key));
+            let pieces = pieces.filter(|Piece { summary, .. }| {
+                summary.generation < before && *summary.first <= *key
+            });
+            let Some(piece) = pieces.max_by_key(|piece| piece.summary.generation) else {
+                return Ok(None);
+            };
+            let found = piece.get(key, row, shelf)?;
+            if found.is_some() || lanes.len() == 1 {
+                return Ok(found);
             }
+            before = piece.summary.generation;
         }
-        Ok(latest.map(|(_, has_row)| has_row))
     }
 }

@@ -288,3 +288,80 @@ fn taking_the_first_row_again_and_again_does_not_read_the_removed_ones() {
         "{reads:?} records for each row"
     );
 }
+
+/// Fails every other lookup, after overwriting the caller's buffer.
+struct Unreliable(RowPage, AtomicUsize);
+
+impl File for Unreliable {
+    fn get(&self, key: &[u8], row: &mut Vec<u8>) -> io::Result<Option<bool>> {
+        if self.1.fetch_add(1, Ordering::Relaxed).is_multiple_of(2) {
+            row.fill(0xee);
+            return Err(io::Error::other("a transient error"));
+        }
+        File::get(&self.0, key, row)
+    }
+
+    fn read(&self, window: Window<'_>, out: &mut RowPage) -> io::Result<()> {
+        self.0.read(window, out)
+    }
+}
+
+/// Lets every repair succeed.
+struct Repairing;
+
+impl Store for Repairing {
+    fn write(&self, _: u128, _: &RowPage) -> io::Result<Option<Arc<dyn File>>> {
+        Ok(None)
+    }
+
+    fn open(&self, _: u128) -> Option<Arc<dyn File>> {
+        None
+    }
+
+    fn fetch(&self, _: u128) -> Option<RowPage> {
+        Some(RowPage::default())
+    }
+
+    fn spawn(&self, _: u32, job: Job) {
+        job();
+    }
+}
+
+#[test]
+fn a_failed_read_of_one_piece_does_not_change_the_row_from_another() {
+    use super::{
+        layer::{Body, Layer, lanes},
+        piece::{Piece, Place},
+    };
+
+    let shelf = Shelf::new(Arc::new(Repairing), 1);
+    for generations in [
+        [0, 1, 2],
+        [0, 2, 1],
+        [1, 0, 2],
+        [1, 2, 0],
+        [2, 0, 1],
+        [2, 1, 0],
+    ] {
+        // Each piece has a key of its own, and one that all share.
+        let pieces = (1..).zip(generations).map(|(key, generation)| {
+            let mut page = RowPage::default();
+            page.push(&[key], Some(&[key]));
+            page.push(&[9], Some(&[generation]));
+            let piece = Piece::new(page.clone(), generation.into(), true, &shelf);
+            Piece {
+                place: Place::File(0, Arc::new(Unreliable(page, AtomicUsize::new(0)))),
+                ..piece.unwrap().unwrap()
+            }
+        });
+        let layer = Layer {
+            generations: 0..3,
+            body: Body::Written(lanes(pieces.collect())),
+        };
+        for (key, expected) in [(1, 1), (2, 2), (3, 3), (9, 2)] {
+            let mut row = Vec::new();
+            assert_eq!(layer.get(&[key], &mut row, &shelf).unwrap(), Some(true));
+            assert_eq!(row, [expected], "{generations:?}");
+        }
+    }
+}

@@ -396,12 +396,16 @@ fn simulation<const FREEZES: bool>(shards: u32) -> Simulation<Twins<FREEZES>> {
         .with_panics()
 }
 
-/// The seed also decides whether the machine offers copies, and whether it has two shards.
+/// The seed also decides whether the machine offers copies, and whether it has two shards. Seeds
+/// from 4,000 on have shorter runs, so that many thousands take only minutes.
 pub(crate) fn run(seed: u64) -> Result<Report, Failure> {
     let shards = 1 + u32::from(seed % 7 == 6);
+    let duration = core::time::Duration::from_secs(if seed < 4_000 { 20 } else { 5 });
     match seed % 2 {
-        0 => simulation::<false>(shards).run(seed),
-        _ => simulation::<true>(shards).run(seed),
+        0 => simulation::<false>(shards)
+            .with_duration(duration)
+            .run(seed),
+        _ => simulation::<true>(shards).with_duration(duration).run(seed),
     }
 }
 
