@@ -15,6 +15,7 @@ mod integration {
     mod power_cut;
     mod scrub;
     mod sealed;
+    #[cfg(feature = "tables")]
     mod table_files;
     mod tables;
     #[cfg(unix)]

@@ -41,6 +41,7 @@ mod sync;
 mod view;
 mod writer;
 
+#[cfg(feature = "tables")]
 pub(crate) use lock::sync_with_ancestors;
 pub use {
     assembly::Parts,

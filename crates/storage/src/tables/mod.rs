@@ -5,7 +5,9 @@
 //! that it needs, so installing the snapshot commits the files. A machine writes and removes the
 //! files through its `folder`, and reads each `file`. The store only copies them.
 
+#[cfg(feature = "tables")]
 mod file;
+#[cfg(feature = "tables")]
 mod folder;
 
 use {
@@ -18,6 +20,7 @@ use {
     },
     xxhash_rust::xxh3::Xxh3,
 };
+#[cfg(feature = "tables")]
 pub use {file::TableFile, folder::Folder};
 
 /// The folder of a data directory that has a folder of files for each group with tables.
