@@ -33,6 +33,8 @@ const RETRY_DELAY: Backoff = Backoff::new(Duration::from_millis(250), Duration::
 /// snapshot again for 30 s.
 const LOAN_DURATION: Duration = Duration::from_secs(45);
 const MAX_LOANS: usize = 3;
+/// Each fetch in the queue has a thread that waits for it.
+const MAX_FETCHES: usize = 4_096;
 
 /// Asks for the rows of a file from another member.
 pub(super) type Fetch = (u128, SyncSender<RowPage>);
@@ -61,9 +63,9 @@ pub(super) struct Files {
     /// Set once the group has been joined. `None` if the member keeps its tables in memory.
     folder: OnceLock<Option<Folder>>,
     needs: Mutex<Needs>,
-    fetches: mpsc::UnboundedSender<Fetch>,
+    fetches: mpsc::Sender<Fetch>,
     /// The other end of `fetches`, until the member's task takes it.
-    pub(super) requests: Mutex<Option<mpsc::UnboundedReceiver<Fetch>>>,
+    pub(super) requests: Mutex<Option<mpsc::Receiver<Fetch>>>,
     /// The damaged files that the replica has yet to learn of, with the causes.
     pub(super) unrepaired: Mutex<Vec<(u128, String)>>,
     pub(super) written: Notify,
@@ -133,7 +135,7 @@ impl Store for Files {
 
     fn fetch(&self, id: u128) -> Option<RowPage> {
         let (reply, answer) = std::sync::mpsc::sync_channel(1);
-        self.fetches.send((id, reply)).ok()?;
+        self.fetches.try_send((id, reply)).ok()?;
         answer.recv().ok()
     }
 
@@ -159,7 +161,7 @@ impl Store for Files {
 
 impl Files {
     pub(super) fn new() -> Self {
-        let (fetches, requests) = mpsc::unbounded_channel();
+        let (fetches, requests) = mpsc::channel(MAX_FETCHES);
         Self {
             folder: OnceLock::new(),
             needs: Mutex::default(),

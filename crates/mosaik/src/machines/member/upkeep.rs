@@ -15,7 +15,7 @@ use {
     futures::future::BoxFuture,
     mosaik_groups::{Consistency, Groups, keeping::HeldTables},
     mosaik_machines::{Entry, RowPage, Status},
-    mosaik_peers::util::{PeerId, spawn_blocking},
+    mosaik_peers::util::{PeerId, inspection::node, spawn_blocking},
     mosaik_storage::tables::Folder,
     std::{collections::BTreeSet, io, sync::Arc},
     tokio::{
@@ -32,7 +32,7 @@ const FETCH_RETRY_DELAY: Duration = Duration::from_millis(100);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 const IDLE_SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// A file is checked at the start, and again after this time, with this pause after each.
-const CHECK_INTERVAL: Duration = Duration::from_mins(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(20);
 const CHECK_PAUSE: Duration = Duration::from_secs(2);
 /// The first checks pause for this multiple of their own time.
 const FIRST_CHECK_PAUSE_FACTOR: u32 = 9;
@@ -43,20 +43,20 @@ enum Order {
     Sweep,
 }
 
-type Orders = mpsc::UnboundedReceiver<(Order, oneshot::Sender<io::Result<()>>)>;
+type Orders = mpsc::Receiver<(Order, oneshot::Sender<io::Result<()>>)>;
 
 /// The server's handle. It has no [`Host`], because the group owns the handle.
 struct Handle {
     files: Arc<Files>,
-    orders: mpsc::UnboundedSender<(Order, oneshot::Sender<io::Result<()>>)>,
+    orders: mpsc::Sender<(Order, oneshot::Sender<io::Result<()>>)>,
 }
 
 impl Handle {
     fn order(&self, order: Order) -> BoxFuture<'static, io::Result<()>> {
-        let (reply, result) = oneshot::channel();
-        // If the task has ended, receiving fails.
-        drop(self.orders.send((order, reply)));
-        Box::pin(async {
+        let (orders, (reply, result)) = (self.orders.clone(), oneshot::channel());
+        Box::pin(async move {
+            // If the task has ended, receiving fails.
+            drop(orders.send((order, reply)).await);
             result
                 .await
                 .map_err(|_| io::Error::other("the member has stopped"))?
@@ -96,7 +96,7 @@ pub(super) fn run(
     groups: &Groups,
     members: Arc<Connection>,
 ) -> BoxFuture<'static, ()> {
-    let ((orders, received), files) = (mpsc::unbounded_channel(), Arc::clone(&host.files));
+    let ((orders, received), files) = (mpsc::channel(1), Arc::clone(&host.files));
     let fetches = files.requests.lock().take();
     let fetches = fetches.expect("a shard has one such task");
     (host.group.shared().tables).get_or_init(|| Arc::new(Handle { files, orders }));
@@ -124,7 +124,7 @@ pub(super) fn run(
 }
 
 impl Upkeep {
-    async fn serve_fetches(&self, mut fetches: mpsc::UnboundedReceiver<Fetch>) {
+    async fn serve_fetches(&self, mut fetches: mpsc::Receiver<Fetch>) {
         while let Some((id, reply)) = fetches.recv().await {
             if let Some(rows) = self.fetch(id).await {
                 // The thread that has asked is waiting.
@@ -330,9 +330,7 @@ impl Upkeep {
     /// A member without a state cannot report a panic, so a skip must not wait for it.
     async fn announce_losses(&self) {
         let host = &self.host;
-        let absence = Entry::Absent(vec![mosaik_peers::util::inspection::node(
-            &host.group.local_id(),
-        )]);
+        let absence = Entry::Absent(vec![node(&host.group.local_id())]);
         while host.wait_for(|status| status.loss.is_some()).await {
             // After a failure, an operator can order the skip.
             drop(timeout(FETCH_PATIENCE, host.propose(&absence)).await);
