@@ -5,6 +5,7 @@ use {
     crate::{
         Error, Machine, Shard, Stopped, Types,
         codec::Codec,
+        error::TABLE_LIST,
         named, planted,
         program::{self, Program},
         requests::{check_commands, route},
@@ -82,7 +83,7 @@ impl Build {
         {
             return Err(Stopped::Unreadable {
                 version: active.version(),
-                what: "the tables",
+                what: TABLE_LIST,
                 reason: format!("the new table {:?} needs a new `VERSION`", new.name),
             });
         }

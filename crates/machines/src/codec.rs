@@ -22,6 +22,7 @@ use {
 
 /// Decoding ends at 256 levels. A state or an output that contains a command's value must stay below that.
 const MAX_REQUEST_DEPTH: u32 = 64;
+const MAX_DESCRIBED_CHARS: usize = 100;
 
 /// Converts values of the type `D` to and from one of a version's shapes, by name.
 pub struct Codec<D> {
@@ -178,6 +179,17 @@ impl<D: Datum> Codec<D> {
             [name] => format!("the new field {name:?} does not have its default value"),
             _ => format!("one of the new fields {ignored:?} does not have its default value"),
         })
+    }
+
+    /// Returns the start of a value's JSON, for a message.
+    pub(crate) fn describe(&self, value: &D) -> String {
+        let decode = |bytes: Bytes| self.shape.decode(&bytes).map_err(|why| why.to_string());
+        let json = self.encode(value).and_then(decode);
+        let mut text = json.map_or_else(|why| format!("({why})"), |json| json.to_json());
+        if let Some((end, _)) = text.char_indices().nth(MAX_DESCRIBED_CHARS) {
+            text.replace_range(end.., "…");
+        }
+        text
     }
 
     pub(crate) fn fingerprint(&self, value: &D) -> Result<Fingerprint, String> {

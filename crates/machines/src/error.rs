@@ -186,8 +186,8 @@ pub enum Stopped {
     },
     /// This build's types cannot read what the active version has written.
     #[error(
-        "this build cannot read {what} of version {version}: {reason}. Keep the old fields and \
-         variants, and give new fields `#[serde(default)]`"
+        "this build cannot read {what} of version {version}: {reason}. {}",
+        advise(what)
     )]
     #[non_exhaustive]
     Unreadable {
@@ -268,6 +268,16 @@ pub enum Stopped {
         /// The command's position in the log.
         position: u64,
     },
+}
+
+/// What [`Stopped::Unreadable`] names if a build lists other tables than a version has.
+pub(crate) const TABLE_LIST: &str = "the list of tables";
+
+fn advise(what: &str) -> &'static str {
+    match what {
+        TABLE_LIST => "Keep the names of the old tables, and raise `VERSION` for a new one",
+        _ => "Keep the old fields and variants, and give new fields `#[serde(default)]`",
+    }
 }
 
 pub(crate) fn describe_versions(oldest: u32, newest: u32) -> String {

@@ -260,8 +260,7 @@ async fn types(machine: &Machine) -> Result<Types, Error> {
     let explain = async {
         // The real request may have no timeout, so a shorter one finds the cause of the wait.
         if let Err(Error::Unavailable(why)) = machine.with_timeout(PROGRESS_DELAY).types().await {
-            let what = format!("waiting for the machine: {}", safe(&why));
-            say!("{}", crate::reach::explain(&what));
+            say!("waiting for the machine: {}", safe(&why));
         }
         core::future::pending().await
     };
@@ -344,6 +343,7 @@ async fn execute(
         }
     };
     print(&outcome.map_err(|error| match (error.has_run(), &error) {
+        (_, Error::Skipped { .. }) => failure(&error, ""),
         (Some(false), _) => failure(&error, NOT_RUN),
         (Some(true), _) => failure(&error, "; the command has run"),
         (None, Error::Unknown(_)) => failure(&error, &format!("; {advice}")),

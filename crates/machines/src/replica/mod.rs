@@ -36,7 +36,7 @@ pub use {
 
 use {
     crate::{
-        Build, Error, Frozen, Link, NamedPage, Shard, Stopped, Types,
+        Build, Error, Frozen, Link, NamedPage, Shard, Skipped, Stopped, Types,
         entry::{Encoded, Entry, Reply, process_of},
         fingerprint::mix,
         messages::Exchange,
@@ -44,6 +44,7 @@ use {
         outputs::{Outbox, Page},
         planted,
         program::Program,
+        requests::for_request,
         schedule::Schedule,
         tables::{Binding, Memory, NamedRows, Shelf, catch_loss},
     },
@@ -405,10 +406,14 @@ impl Replica {
             return Ok(Reply::Done);
         }
         self.own.build.check_runs(types.version())?;
-        let upgraded = self.guarded(None, |program| program.upgrade(&types))?;
-        if let Err(skipped) = upgraded {
-            let location = skipped.location;
-            return Ok(Reply::NotActivated(Error::Skipped { location }));
+        let upgrade = |program: &mut dyn Program| match program.tables().check_activation(&types) {
+            Ok(()) => program.upgrade(&types).map(Ok),
+            refused => Ok(refused),
+        };
+        let upgraded = self.guarded(None, upgrade)?;
+        let upgraded = upgraded.map_err(|Skipped { location }| Error::Skipped { location });
+        if let Err(why) = upgraded.flatten() {
+            return Ok(Reply::NotActivated(why));
         }
         self.ledger.versions.activate(types);
         self.ledger.audit.note_change(0);
@@ -494,6 +499,10 @@ impl Replica {
     ) -> Result<Option<Entry>, Error> {
         self.serving()?;
         let agreed = self.ledger.versions.agreed(version, roll, &voters)?;
+        // The entry checks this again. With several shards, none should begin if another cannot.
+        if let Some((types, program)) = agreed.as_ref().zip(self.program.as_ref()) {
+            for_request(|| program.tables().check_activation(types))?;
+        }
         Ok(agreed.map(|_| Entry::Activate {
             era: self.ledger.era,
             roll,

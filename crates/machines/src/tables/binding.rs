@@ -6,7 +6,9 @@ use {
         Key, Rows, Shelf, Table,
         table::{Contents, Format, Listing},
     },
-    crate::{Error, Machine, Stopped, Types, codec::Codec, fingerprint::mix, planted},
+    crate::{
+        Error, Machine, Stopped, Types, codec::Codec, error::TABLE_LIST, fingerprint::mix, planted,
+    },
     bytes::Bytes,
     core::fmt,
     mosaik_primitives::shape::Shape,
@@ -107,6 +109,58 @@ pub(crate) struct Binding {
     /// The versions that have been active. The last one is.
     versions: Vec<Types>,
     tables: BTreeMap<String, Arc<Mutex<Contents>>>,
+    /// The tables that stand in for maps, because the active version lacks them.
+    maps: BTreeMap<&'static str, (Arc<Mutex<Contents>>, CheckRows)>,
+}
+
+type CheckRows = fn(&Arc<Mutex<Contents>>, &str, &Types) -> Result<(), String>;
+
+/// Fails if a map has a row that exceeds the limits of its table in the version `types`.
+fn check_rows<K: Key, V: Serialize + DeserializeOwned + Send + 'static>(
+    contents: &Arc<Mutex<Contents>>,
+    name: &str,
+    types: &Types,
+) -> Result<(), String> {
+    // Types that do not match stop the member when it binds the table.
+    let Ok(Some(format)) = format::<K, V>(core::slice::from_ref(types), name) else {
+        return Ok(());
+    };
+    let (contents, format) = (Arc::clone(contents), Arc::new(format));
+    let map = Table::<K, V> {
+        contents,
+        format: None,
+    };
+    let table = Table {
+        contents: Arc::default(),
+        format: Some(Arc::clone(&format)),
+    };
+    map.iter().try_for_each(|(key, value)| {
+        table.check_row(&key, &value).map_err(|why| {
+            let key = format.key.describe(&key);
+            format!("the row {key} does not fit the table {name:?}: {why}")
+        })
+    })
+}
+
+/// Returns the shapes of a table, or `None` if the last of `versions` lacks the table.
+fn format<K: Key, V: Serialize + DeserializeOwned + Send + 'static>(
+    versions: &[Types],
+    name: &str,
+) -> Result<Option<Format<K, V>>, String> {
+    let Some(active) = versions.last().and_then(|types| types.table(name)) else {
+        return Ok(None);
+    };
+    let mut values = Vec::new();
+    for types in versions {
+        if let Some(table) = types.table(name) {
+            let (keys, codec) = (Codec::<K>::new(&table.key), Codec::new(&table.value));
+            keys.check_reads().and_then(|()| keys.check_extends())?;
+            codec.check_reads().and_then(|()| codec.check_extends())?;
+            values.push((types.version(), codec));
+        }
+    }
+    let key = Codec::new(&active.key);
+    Ok(Some(Format { key, values }))
 }
 
 impl Binding {
@@ -117,6 +171,7 @@ impl Binding {
             shelf: Arc::clone(shelf),
             versions: versions.to_vec(),
             tables: tables.collect(),
+            maps: BTreeMap::new(),
         }
     }
 
@@ -124,8 +179,21 @@ impl Binding {
         self.versions.last().expect("a machine has a version")
     }
 
+    /// Fails if a map cannot become a table of the version `types`.
+    pub(crate) fn check_activation(&self, types: &Types) -> Result<(), Error> {
+        let mut maps = self.maps.iter();
+        let checked = maps.try_for_each(|(name, (contents, check))| check(contents, name, types));
+        checked.map_err(|why| {
+            Error::Invalid(format!(
+                "version {} was not activated, because {why}. Remove or shorten that row",
+                types.version()
+            ))
+        })
+    }
+
     pub(crate) fn activate(&mut self, types: &Types) {
         self.versions.push(types.clone());
+        self.maps.clear();
     }
 
     pub(crate) fn shelf(&self) -> &Shelf {
@@ -190,17 +258,19 @@ impl Binding {
         else {
             unreachable!("the purpose stays");
         };
-        let (types, mut reason) = (self.active(), failure);
-        if reason.is_none() && active != types.tables().len() {
-            let names: Vec<_> = types.tables().iter().map(|table| &table.name).collect();
-            reason = Some(format!("`Machine::tables` must list {names:?}"));
-        }
-        reason.map_or(Ok(()), |reason| {
-            Err(Stopped::Unreadable {
-                version: types.version(),
-                what: "the tables",
-                reason,
-            })
+        let types = self.active();
+        let (what, reason) = match failure {
+            Some(reason) => ("the tables", reason),
+            None if active == types.tables().len() => return Ok(()),
+            None => {
+                let names: Vec<_> = types.tables().iter().map(|table| &table.name).collect();
+                (TABLE_LIST, format!("`Machine::tables` must list {names:?}"))
+            }
+        };
+        Err(Stopped::Unreadable {
+            version: types.version(),
+            what,
+            reason,
         })
     }
 
@@ -215,7 +285,7 @@ impl Binding {
         if !is_replacing && known.is_some_and(|known| Arc::ptr_eq(known, &table.contents)) {
             return Ok(true);
         }
-        let format = self.format(name)?.map(Arc::new);
+        let format = format(&self.versions, name)?.map(Arc::new);
         if let Some(known) = known.filter(|_| is_replacing) {
             (table.contents, table.format) = (Arc::clone(known), format);
         } else if format.is_some() || table.format.is_some() {
@@ -228,31 +298,12 @@ impl Binding {
                 }
             }
         }
+        let contents = Arc::clone(&table.contents);
         if table.format.is_some() {
-            let contents = Arc::clone(&table.contents);
             self.tables.insert(name.to_owned(), contents);
+        } else {
+            self.maps.insert(name, (contents, check_rows::<K, V>));
         }
         Ok(table.format.is_some())
-    }
-
-    /// Returns `None` if the active version lacks the table.
-    fn format<K: Key, V: Serialize + DeserializeOwned + Send + 'static>(
-        &self,
-        name: &str,
-    ) -> Result<Option<Format<K, V>>, String> {
-        let Some(active) = self.active().table(name) else {
-            return Ok(None);
-        };
-        let mut values = Vec::new();
-        for types in &self.versions {
-            if let Some(table) = types.table(name) {
-                let (keys, codec) = (Codec::<K>::new(&table.key), Codec::new(&table.value));
-                keys.check_reads().and_then(|()| keys.check_extends())?;
-                codec.check_reads().and_then(|()| codec.check_extends())?;
-                values.push((types.version(), codec));
-            }
-        }
-        let key = Codec::new(&active.key);
-        Ok(Some(Format { key, values }))
     }
 }

@@ -257,6 +257,13 @@ impl<K: Key, V: Serialize + DeserializeOwned + Send + 'static> Table<K, V> {
         }
     }
 
+    /// Fails if [`insert`](Self::insert) would.
+    pub(super) fn check_row(&self, key: &K, value: &V) -> Result<(), RowTooLarge> {
+        let contents = &mut *self.contents.lock();
+        contents.key.set(key);
+        self.encode(contents, key, value)
+    }
+
     /// Returns a copy of the key's value.
     pub fn get<Q: AsKey + ?Sized>(&self, key: &Q) -> Option<V>
     where

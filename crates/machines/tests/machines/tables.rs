@@ -243,7 +243,7 @@ fn a_build_with_other_tables_than_its_version_stops() {
             let is_unreadable = matches!(
                 stopped,
                 Some(Stopped::Unreadable {
-                    what: "the tables",
+                    what: "the list of tables",
                     ..
                 })
             );
@@ -266,25 +266,23 @@ fn the_rows_of_a_default_state_are_there_once() {
 }
 
 #[test]
-fn a_map_with_a_row_too_large_for_its_table_stays_a_map() {
-    type Next = Cellar<PLAIN, 2>;
+fn an_activation_is_refused_while_a_map_has_a_row_too_large_for_its_table() {
     let mut group = Group::with_files::<Pantry>(1);
     group.execute(&Fill(0, 9, 1, 50)).unwrap();
-    group.execute(&Fill(5, 6, 1, 2 * MIB)).unwrap();
-    group.restart::<Next>(0);
+    group.restart::<Cellar<PLAIN, 2>>(0);
     let Some(Reply::Roll(roll)) = group.append(Entry::RollCall) else {
         panic!("the member does not run");
     };
     group.settle();
-    let activation = group.replica(0).activation(2, roll, vec![id(0)]);
-    group.append(activation.unwrap().unwrap());
-    let pause = group.status(0).pause.unwrap();
-    assert!(
-        pause.message.contains("does not fit the table"),
-        "{pause:?}"
-    );
-    group.unwanted = vec![pause.position];
-    group.restart::<Next>(0);
+    let prepared = group.replica(0).activation(2, roll, vec![id(0)]);
+    // The row arrives after the activation has been prepared.
+    group.execute(&Fill(5, 6, 1, 2 * MIB)).unwrap();
+    let Some(Reply::NotActivated(refusal)) = group.append(prepared.unwrap().unwrap()) else {
+        panic!("the activation has not been refused");
+    };
+    let expected = format!("the row {:?} does not fit the table \"rows\"", name(5));
+    assert!(refusal.to_string().contains(&expected), "{refusal}");
+    assert_eq!(group.activate(2), Err(refusal));
     assert_eq!((group.active().version(), group.query(0, SCAN)), (1, Ok(9)));
     assert_eq!(group.execute(&Remove(5, 6)), Ok(8));
     assert_eq!((group.activate(2), group.query(0, SCAN)), (Ok(()), Ok(8)));

@@ -267,6 +267,42 @@ async fn a_bit_that_flips_on_a_running_server_is_in_no_result() {
     ready(&server.node).await;
 }
 
+/// No command or query reads the file, so only the members' own checks can find the damage.
+// Guarantees: M9
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn damage_to_an_unread_file_is_repaired_or_else_reported_by_every_server() {
+    let site = Site::new().await;
+    let servers = three(&site).await;
+    let members: Vec<_> = servers.iter().map(|server| open(&server.node)).collect();
+    fill(&members[0]).await;
+    let names = ["a", "b", "c"];
+    let is_intact = |path: &PathBuf| mosaik_storage::tables::is_intact(path).unwrap_or(false);
+    let intact = |name| files(&site, name).into_iter().find(is_intact);
+    let damages: [fn(PathBuf); 3] = [
+        |path| fs::remove_file(path).unwrap(),
+        |path| fs::write(path, "").unwrap(),
+        |path| {
+            let file = fs::OpenOptions::new().write(true).open(path).unwrap();
+            file.write_all_at(b"damage", 1 << 20).unwrap();
+        },
+    ];
+    let are_all_intact = || names.iter().all(|name| intact(name).is_some());
+    for (name, damage) in names.into_iter().zip(damages) {
+        until("each server has the file", are_all_intact).await;
+        damage(intact(name).unwrap());
+    }
+    until("each server has the file", are_all_intact).await;
+
+    // A server that has the file open could still supply a removed one.
+    for path in names.map(|name| intact(name).unwrap()) {
+        fs::write(path, "").unwrap();
+    }
+    for server in &servers {
+        let found = problem(&server.node, "no other member has supplied").await;
+        assert_eq!(found.kind, "damaged table");
+    }
+}
+
 /// A member in memory has no files to supply, so the other one needs its whole state.
 // Guarantees: M9
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

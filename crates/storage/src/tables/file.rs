@@ -17,7 +17,7 @@ use {
         panic::catch_unwind,
         path::{Path, PathBuf},
         sync::{Arc, LazyLock, OnceLock},
-        time::Instant,
+        time::{Instant, SystemTime},
     },
 };
 
@@ -120,10 +120,20 @@ pub(super) enum Health {
     Damaged(Instant),
 }
 
+/// A file's size and time of modification, or `None` if the file cannot be found.
+pub(super) type Stamp = Option<(u64, SystemTime)>;
+
+pub(super) fn stamp(path: &Path) -> Stamp {
+    let metadata = path.metadata().ok()?;
+    Some((metadata.len(), metadata.modified().ok()?))
+}
+
 /// The file with one id. A repair replaces the bytes behind it. All methods block.
 pub struct TableFile {
     opened: RwLock<Opened>,
     pub(super) health: Mutex<Health>,
+    /// The file's stamp at the time in `health`.
+    pub(super) stamp: Mutex<Stamp>,
 }
 
 impl core::fmt::Debug for TableFile {
@@ -137,6 +147,7 @@ impl TableFile {
         Self {
             opened: RwLock::new(Opened::new(path)),
             health: Mutex::new(Health::Unchecked),
+            stamp: Mutex::new(None),
         }
     }
 
@@ -147,6 +158,7 @@ impl TableFile {
     /// Makes later reads use the intact file at `path`.
     pub(super) fn replace(&self, path: PathBuf) {
         let mut opened = self.opened.write();
+        *self.stamp.lock() = stamp(&path);
         (*opened, *self.health.lock()) = (Opened::new(path), Health::Intact(Instant::now()));
     }
 
@@ -157,6 +169,7 @@ impl TableFile {
     /// Reads the whole file, and fails unless it has its checksum.
     pub fn check(&self) -> io::Result<()> {
         let opened = self.opened.read();
+        *self.stamp.lock() = stamp(&opened.path);
         let checked = super::is_intact(&opened.path).and_then(|is_intact| {
             is_intact.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "it is damaged"))
         });

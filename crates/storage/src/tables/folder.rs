@@ -167,8 +167,22 @@ impl Folder {
         Ok(())
     }
 
-    /// Returns the file whose check is most overdue, and whether it has never had one. A check is
-    /// due after `interval`.
+    /// Forgets the checks of the files that have since been changed or removed. Reads no file.
+    pub fn notice_changes(&self) -> io::Result<()> {
+        // A handle would keep the file from being removed, and the lock would delay reads.
+        let describe =
+            |(id, file): (&u128, &Arc<TableFile>)| (*id, file.path(), *file.stamp.lock());
+        let mut all: Vec<_> = self.files()?.iter().map(describe).collect();
+        all.retain(|(_, path, stamp)| file::stamp(path) != *stamp);
+        let files = self.files()?;
+        for file in all.iter().filter_map(|(id, ..)| files.get(id)) {
+            *file.health.lock() = Health::Unchecked;
+        }
+        Ok(())
+    }
+
+    /// Returns the file whose check is most overdue, and whether it is unchecked. A check is due
+    /// after `interval`.
     pub fn next_to_check(
         &self,
         interval: Duration,

@@ -123,6 +123,35 @@ fn a_write_replaces_only_a_damaged_file_and_its_handles_then_read_the_new_one() 
 }
 
 #[test]
+fn a_file_that_is_changed_after_its_check_is_due_at_once() {
+    let changes: [fn(&std::path::Path); 3] = [
+        |path| fs::remove_file(path).unwrap(),
+        |path| fs::write(path, "short").unwrap(),
+        |path| {
+            let modified = path.metadata().unwrap().modified().unwrap();
+            fs::write(path, vec![1; fs::read(path).unwrap().len()]).unwrap();
+            // The system's clock may not have moved yet.
+            let file = fs::File::options().write(true).open(path).unwrap();
+            file.set_modified(modified + Duration::from_secs(1))
+                .unwrap();
+        },
+    ];
+    for change in changes {
+        let temp = tempfile::tempdir().unwrap();
+        let folder = Folder::new(temp.path().join("tables/group"));
+        let _held = [1, 2].map(|id| write(&folder, id).unwrap());
+        let due = || {
+            folder.notice_changes().unwrap();
+            let due = folder.next_to_check(Duration::MAX).unwrap();
+            due.map(|(id, file, _)| (id, file.check().is_ok()))
+        };
+        assert_eq!(due(), None);
+        change(paths(&folder).iter().max().unwrap());
+        assert_eq!([due(), due()], [Some((2, false)), None]);
+    }
+}
+
+#[test]
 fn only_unused_files_are_removed_and_a_closed_folder_takes_none() {
     let temp = tempfile::tempdir().unwrap();
     let folder = Folder::new(temp.path().join("tables/group"));

@@ -31,11 +31,12 @@ const FETCH_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The time between two sweeps of a busy shard, and of an idle one.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 const IDLE_SWEEP_INTERVAL: Duration = Duration::from_secs(10);
-/// A file is checked at the start, and again after this time, with this pause after each.
+/// A file is checked at the start and after any change. It is checked again after this time, with
+/// at least this pause after each.
 const CHECK_INTERVAL: Duration = Duration::from_secs(20);
 const CHECK_PAUSE: Duration = Duration::from_secs(2);
-/// The first checks pause for this multiple of their own time.
-const FIRST_CHECK_PAUSE_FACTOR: u32 = 9;
+/// A check pauses for this multiple of its own time.
+const CHECK_PAUSE_FACTOR: u32 = 9;
 
 #[derive(Clone, Copy)]
 enum Order {
@@ -286,22 +287,29 @@ impl Upkeep {
 
     async fn keep_checking(&self) {
         self.folder().await;
+        let mut is_urgent = false;
         loop {
             let began = Instant::now();
-            let checked = self.with_folder(|folder| {
+            let checked = self.with_folder(move |folder| {
+                if !is_urgent {
+                    folder.notice_changes()?;
+                }
                 let due = folder.next_to_check(CHECK_INTERVAL)?;
-                Ok(due.map(|(id, file, is_first)| (id, file.check(), is_first)))
+                Ok(due.map(|(id, file, is_unchecked)| (id, file.check(), is_unchecked)))
             });
             // The sweep reports a directory that cannot be read.
             let checked = checked.await.ok().flatten();
-            let pause = match checked {
-                Some((_, _, true)) => began.elapsed() * FIRST_CHECK_PAUSE_FACTOR,
-                _ => CHECK_PAUSE,
-            };
+            let pause = began.elapsed() * CHECK_PAUSE_FACTOR;
+            is_urgent = matches!(checked, Some((_, _, true)));
             if let Some((id, Err(damage), _)) = checked {
                 self.repair(id, &damage).await;
             }
-            sleep(pause.min(CHECK_PAUSE)).await;
+            let pause = if is_urgent {
+                pause.min(CHECK_PAUSE)
+            } else {
+                pause.max(CHECK_PAUSE)
+            };
+            sleep(pause).await;
         }
     }
 

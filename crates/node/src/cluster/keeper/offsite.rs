@@ -181,7 +181,7 @@ impl Keeper {
     pub(super) fn overdue_backup(&self) -> Option<Refusal> {
         Some(Refusal::rejected(
             self.of_offsite(|offsite| offsite.problem.clone())?,
-            "Check the location, its credentials, and that all servers have the same backup options. The servers keep trying.",
+            "If this names a file of the server, see `damaged table` or check the disk. Otherwise check the location, its credentials, and that all servers have the same backup options. The servers keep trying.",
         ))
     }
 

@@ -329,7 +329,7 @@ fn the_tool_and_a_gateway_follow_a_machines_keys_and_report_a_skipped_command() 
     host.output("grant % guide --write visits");
     let before = api.send(query, json!("boom")).ok();
     let panics = host.line("guide", "machine execute % visits boom");
-    host.shell.fails(&panics, 1, "the command has not run");
+    host.shell.fails(&panics, 1, "and had no effect");
     assert_eq!(api.send(query, json!("boom")).ok(), before);
     let skipped = api.send(execute, json!("boom")).refused(422, "machines.rs");
     assert_eq!(skipped["type"], "urn:mosaik:skipped");
