@@ -6,6 +6,8 @@ mod accounts;
 #[cfg(unix)]
 #[path = "../ledger/processes.rs"]
 mod ledger;
+#[cfg(unix)]
+mod past;
 
 use {
     accounts::{Accounts, Command, GIFT, Payment},

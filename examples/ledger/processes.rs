@@ -31,9 +31,13 @@ const LARGE: u128 = 1 << 127;
 const BATCH: u64 = 2_000;
 const PAGE: u16 = 1_000;
 
-/// Returns a command of the program, which finds the servers through the runtime directory.
-fn program(directory: &TempDir, line: &str) -> process::Command {
-    let mut command = process::Command::new(env!("CARGO_BIN_EXE_ledger"));
+fn ledger(directory: &TempDir, line: &str) -> process::Command {
+    program(env!("CARGO_BIN_EXE_ledger"), directory, line)
+}
+
+/// Returns a command of a program, which finds the servers through the runtime directory.
+pub(super) fn program(path: &str, directory: &TempDir, line: &str) -> process::Command {
+    let mut command = process::Command::new(path);
     for (name, _) in env::vars_os() {
         if name.to_string_lossy().starts_with("MOSAIK_") {
             command.env_remove(name);
@@ -51,11 +55,11 @@ fn program(directory: &TempDir, line: &str) -> process::Command {
 }
 
 fn one_of_three(directory: &TempDir) -> process::Command {
-    program(directory, "server -n ledger --role server:3")
+    ledger(directory, "server -n ledger --role server:3")
 }
 
 fn single(directory: &TempDir) -> process::Command {
-    program(directory, "server -n ledger --role server:1")
+    ledger(directory, "server -n ledger --role server:1")
 }
 
 fn backed_up(directory: &TempDir) -> process::Command {
@@ -198,7 +202,7 @@ impl Site {
 
     /// Runs a command of the tool. Returns whether the command has succeeded, and all its output.
     fn run(&self, line: &str) -> (bool, String) {
-        let mut command = program(&self.servers.directory, line);
+        let mut command = ledger(&self.servers.directory, line);
         let mut run = Process::start(piped(without_proxies(&mut command)));
         let status = block_in_place(|| run.wait(seconds(60)));
         let output = [run.lines(), run.said()].concat().join("\n");
@@ -386,4 +390,12 @@ async fn the_tool_sends_and_reads_transfers_as_json() {
         let answer = ask("query", query);
         assert!(answer.contains("54321"), "{answer}");
     }
+    ask("export", "books.jsonl");
+    let export = fs::read_to_string(site.servers.directory.file("books.jsonl")).unwrap();
+    let row = format!(r#"{{"shard":0,"table":"transfers","key":7,"value":{transfer}}}"#);
+    assert_eq!(export.lines().last(), Some(&*row));
+    // The state, the accounts, the index and the transfer.
+    assert_eq!(export.lines().count() as u64, 1 + (ACCOUNTS + 2) + 2 + 1);
+    let (has_succeeded, said) = site.run("machine export -n ledger ledger books.jsonl");
+    assert!(!has_succeeded && said.contains("exists"), "{said}");
 }

@@ -9,7 +9,7 @@ from . import _native, blocking
 from ._aio._calls import Caller, Handler
 from ._aio._jobs import Job
 from ._aio._locks import Guard, Lock, Locks
-from ._aio._machines import Machine
+from ._aio._machines import History, Machine
 from ._aio._maps import Map, Transaction, Watch
 from ._aio._network import Network
 from ._aio._queues import Queue, QueueJob, QueueWorker
@@ -60,7 +60,7 @@ from ._hints import (
     u128,
 )
 from ._predecessor import Predecessor
-from ._results import Changes, DeadLetter, Item, Pending, PendingItem, Receipt, Token
+from ._results import Changes, DeadLetter, Item, Pending, PendingItem, Receipt, Recorded, Token
 from ._shapes import shape
 from ._tickets import Jwt, issue_ticket
 
@@ -83,6 +83,7 @@ __all__ = [
     "Guard",
     "Handler",
     "HandlerFailure",
+    "History",
     "IdReusedError",
     "InvalidValueError",
     "Item",
@@ -108,6 +109,7 @@ __all__ = [
     "Raw",
     "Reader",
     "Receipt",
+    "Recorded",
     "SkippedError",
     "TimeoutError",
     "Token",

@@ -6,7 +6,7 @@ from datetime import datetime, timezone
 from typing import Generic, Literal
 
 from . import _native
-from ._hints import K, T
+from ._hints import K, R, T
 
 
 @dataclass(frozen=True)
@@ -88,3 +88,22 @@ class Token:
 
     def __repr__(self) -> str:
         return f"Token({int(self)})"
+
+
+@dataclass(frozen=True)
+class Recorded(Generic[T, R]):
+    """A command in a machine's history. Commands that were sent together share an `index`."""
+
+    shard: int
+    index: int
+    time: datetime
+    version: int
+    cause: str
+    """`client`, `leader`, `timer`, or from another shard `send`, `call` or `reply`."""
+    sender: str | None
+    command: T
+    outcome: R | None
+    """`None` if the command was skipped, or its outcome had more than 1 MiB."""
+    from_shard: int | None = None
+    skipped: str | None = None
+    """Where the command has panicked."""

@@ -115,7 +115,8 @@ def test_every_operation_takes_its_right(world: World) -> None:
 
 def test_every_operation_of_a_machine_takes_its_right(world: World) -> None:
     rows: dict[str, tuple[str, Callable[[Any], object]]] = {
-        "version": (READ, lambda it: it.version()),
+        "version": (f"{READ} audit", lambda it: it.version()),
+        "history": ("audit manage", lambda machine: list(machine.history())),
         "query": (READ, lambda it: it.query("oslo")),
         "execute": (WRITE, lambda it: it.execute({"site": "oslo", "celsius": 3})),
         "activate": ("manage", lambda it: it.activate(1)),
@@ -126,7 +127,7 @@ def test_every_operation_of_a_machine_takes_its_right(world: World) -> None:
     settings = ("MOSAIK_ROLE=keeper:1", "MOSAIK_DATA_DIR=data", server)
     world.start("env", *settings, "python-peer", world.name, "weather")
     issue(world, "admin")
-    for service in ("read", "write", "work", "manage"):
+    for service in ("read", "write", "work", "audit", "manage"):
         world.tool(f"grant {{n}} --credentials admin {service} --{service} weather").finish()
         node = world.node(credentials=issue(world, f"service {service}"))
         for rights, run in rows.values():

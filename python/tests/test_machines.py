@@ -1,6 +1,7 @@
 """Clients of a machine whose member is `crates/python/peer.rs`."""
 
 from dataclasses import dataclass
+from datetime import datetime, timezone
 from typing import Annotated
 
 import pytest
@@ -105,3 +106,27 @@ async def test_no_command_runs_on_a_replacement_whose_outcomes_the_hint_cannot_r
     with pytest.raises(mosaik.WrongTypeError, match="outcomes"):
         await hinted.execute(Reading("rome", 20))
     assert await hinted.query("rome") is None
+
+
+async def test_the_history_of_all_shards_is_read_filtered_and_followed(world: World) -> None:
+    settings = ("MOSAIK_ROLE=keeper:1", "MOSAIK_DATA_DIR=data")
+    world.start("env", *settings, "python-peer", world.name, "weather", "stations")
+    stations = world.node(role="client").machine("weather", Reading, timeout=TIMEOUT)
+    readings = [Reading(site, 3) for site in ("oslo", "rome", "lima")]
+    followed = stations.history(follow=True)
+    began = datetime.now(timezone.utc).replace(microsecond=0)
+    for reading in readings:
+        await stations.execute(reading)
+        recorded = await anext(followed)
+        assert (recorded.command, recorded.cause, recorded.skipped) == (reading, "client", None)
+    assert recorded.time >= began and followed.begins_after is None
+    assert {found.command.site async for found in stations.history(began)} == {
+        reading.site for reading in readings
+    }
+    last = stations.history(recorded.index, shard=recorded.shard)
+    assert [found async for found in last] == [recorded]
+    assert [found async for found in stations.history(sender="nobody")] == []
+    with pytest.raises(mosaik.InvalidValueError, match="choose one"):
+        await anext(stations.history(recorded.index))
+    with pytest.raises(mosaik.InvalidValueError, match="time zone"):
+        stations.history(datetime(2027, 1, 1))

@@ -74,7 +74,7 @@ pub use {
     status::is_forming,
     store::{
         NodeStore,
-        offline::{Stored, has_history, replay, stored},
+        offline::{Stored, append, has_history, replay, stored},
         token_floor::TokenFloor,
     },
 };

@@ -109,6 +109,32 @@ pub(crate) const SHARD_KEY: Param = query(
     Form::Text,
     "Chooses the shard that owns this key. Needed only if the machine has shards, and gives the command or query no key itself.",
 );
+pub(crate) const HISTORY_FROM: Param = query(
+    "from",
+    START,
+    "`first`, `now`, an index, or a page's `next`. Default: `first`.",
+);
+pub(crate) const HISTORY_TIME: Param = query(
+    "from_ms",
+    Form::Integer(0, MAX_SAFE),
+    "Starts at this time, in Unix milliseconds, unless there is `from`.",
+);
+pub(crate) const SHARD: Param = query(
+    "shard",
+    Form::Integer(0, 255),
+    "Chooses the shard with this number. Needed if the machine has shards, unless there is `key`.",
+);
+pub(crate) const SENDER: Param = query("sender", Form::Text, "Only the commands of this service.");
+pub(crate) const NAMED: Param = query(
+    "named",
+    Form::Text,
+    "Only the commands that are this variant.",
+);
+pub(crate) const FOLLOW: Param = query(
+    "follow",
+    Form::OneOf(&["true", "false"]),
+    "Whether a request at the end waits up to 2 s for a new entry. Default: `false`.",
+);
 pub(crate) const DELAY: Param = query(
     "delay_ms",
     Form::Integer(0, MAX_DELAY_MS),
@@ -249,6 +275,7 @@ pub(crate) enum Body {
     Outcome,
     Query,
     Version,
+    History,
     Lease,
     Failure,
     Rejection,
@@ -382,6 +409,8 @@ pub(crate) static ROUTES: &[Route] = routes! {
         [SHARD_KEY, IDEMPOTENCY_KEY] Some(Body::Value) => json(Body::Outcome), machines::execute;
     POST "/machines/{name}/queries" or "/machine/queries": "query" "Answers a query."
         [SHARD_KEY] Some(Body::Query) => json(Body::Answer), machines::query;
+    GET "/machines/{name}/history" or "/machine/history": "readHistory" "Returns a page of the commands that one shard has applied."
+        [SHARD_KEY, SHARD, HISTORY_FROM, HISTORY_TIME, SENDER, NAMED, FOLLOW] None => json(Body::History), machines::history;
 
     GET "/openapi.json": "describe" "Describes the routes, and the caller's objects with their types."
         [NAMES] None => json(Body::Document), openapi::document;

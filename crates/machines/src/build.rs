@@ -4,15 +4,16 @@
 use {
     crate::{
         Error, Machine, Shard, Stopped, Types,
-        codec::Codec,
-        error::TABLE_LIST,
-        named, planted,
+        error::{MIGRATION, TABLE_LIST},
+        migration::{Convert, Steps, converter},
+        named, panics, planted,
         program::{self, Program},
         requests::{check_commands, route},
-        tables::Binding,
+        tables::{Binding, Converters},
     },
     bytes::Bytes,
-    mosaik_primitives::{Datum, shape::Shape},
+    core::{any::Any, convert::identity},
+    mosaik_primitives::shape::Shape,
     std::sync::Arc,
 };
 
@@ -30,13 +31,31 @@ pub struct Build {
     check: fn(&Types, Shard, &mut [Result<Bytes, Error>]),
     route_command: Route,
     route_query: Route,
-    convert_command: Convert,
-    convert_outcome: Convert,
+    /// For commands, and for outcomes.
+    converters: [fn() -> Convert; 2],
+    adopt: Adopt,
+    migration: Option<Arc<Steps>>,
 }
 
 type Open = fn(&[u8], Binding) -> Result<Box<dyn Program>, Stopped>;
 type Route = fn(&Types, &[u8], u32) -> Result<Option<Shard>, Error>;
-type Convert = fn(&Arc<Shape>, &Arc<Shape>, &[u8]) -> Result<Bytes, String>;
+type Adopt = fn(Box<dyn Any>, Binding, u32) -> Result<Box<dyn Program>, Stopped>;
+
+/// The values that outlast a version.
+#[derive(Clone, Copy)]
+enum Part {
+    Command,
+    Outcome,
+}
+
+impl Part {
+    fn of(self, types: &Types) -> &Arc<Shape> {
+        match self {
+            Self::Command => types.command(),
+            Self::Outcome => types.outcome(),
+        }
+    }
+}
 
 impl Build {
     /// Describes `M`. Fails if its versions, its types or its default state are invalid.
@@ -49,8 +68,11 @@ impl Build {
             )));
         }
         named::check_names(M::OUTPUTS)?;
+        let migration = M::migration().map(|migration| migration.steps.map(Arc::new));
+        let migration = migration.transpose()?;
+        let oldest = migration.as_ref().map_or(1, |steps| steps.previous.oldest);
         let build = Self {
-            oldest: M::OLDEST,
+            oldest: M::OLDEST.max(oldest),
             types: Types::of::<M>()?,
             create: program::initial_state::<M>,
             open: program::open::<M>,
@@ -58,10 +80,70 @@ impl Build {
             check: check_commands::<M>,
             route_command: |types, bytes, count| route(types.command(), M::key, bytes, count),
             route_query: |types, bytes, count| route(types.query(), M::query_key, bytes, count),
-            convert_command: convert::<M::Command>,
-            convert_outcome: convert::<M::Outcome>,
+            converters: [
+                || converter(identity::<M::Command>),
+                || converter(identity::<M::Outcome>),
+            ],
+            adopt: program::adopt::<M>,
+            migration,
         };
+        if let Some(steps) = &build.migration {
+            let has = |build: &Self, name| build.types.table(name).is_some();
+            let mut names = steps.tables.keys();
+            if let Some(name) = names.find(|name| !has(&build, name) || !has(&steps.previous, name))
+            {
+                let why =
+                    format!("the migration converts {name:?}, which is no table of both types");
+                return Err(Error::Invalid(why));
+            }
+        }
         build.initial_state().map(|_| build)
+    }
+
+    /// Returns the migration that comes after `version`, if there is one.
+    fn migration_after(&self, version: u32) -> Option<&Steps> {
+        let steps = self.migration.as_deref();
+        steps.filter(|steps| version <= steps.previous.types.version())
+    }
+
+    /// Returns the build of the type that runs `version`.
+    fn at(&self, version: u32) -> &Self {
+        let steps = self.migration_after(version);
+        steps.map_or(self, |steps| steps.previous.at(version))
+    }
+
+    /// Returns whether another type runs `version` than `active`. Fails if no migration leads there.
+    pub(crate) fn needs_migration(&self, active: u32, version: u32) -> Result<bool, String> {
+        match self.at(version).migration_after(active) {
+            Some(Steps { previous, .. }) if previous.types.version() != active => Err(format!(
+                "its migration starts from version {}; deploy and activate that first",
+                previous.types.version()
+            )),
+            steps => Ok(steps.is_some()),
+        }
+    }
+
+    /// Converts a program to the version `types`, which [needs](Self::needs_migration) that.
+    pub(crate) fn migrate(
+        &self,
+        old: Box<dyn Program>,
+        types: &Types,
+    ) -> Result<Box<dyn Program>, Stopped> {
+        let (own, (machine, mut tables)) = (self.at(types.version()), old.into_parts());
+        let steps = own.migration.as_ref().expect("the caller has checked");
+        let (machine, from) = ((steps.state)(machine), tables.active().version());
+        tables.migrate(types, &steps.tables);
+        (own.adopt)(machine, tables, from)
+    }
+
+    /// Fails unless the build can convert the rows and timers from before the active version.
+    pub(crate) fn check_converts(&self, active: &Types) -> Result<(), Stopped> {
+        let version = active.version();
+        (self.at(version).migration.is_some()).ok_or_else(|| Stopped::Unreadable {
+            version,
+            what: MIGRATION,
+            reason: "rows or timers are still being converted".to_owned(),
+        })
     }
 
     pub(crate) fn runs(&self, version: u32) -> bool {
@@ -74,11 +156,16 @@ impl Build {
     }
 
     /// Returns a machine with this state, which the active version of `tables` has encoded.
-    pub(crate) fn open(&self, state: &[u8], tables: Binding) -> Result<Box<dyn Program>, Stopped> {
+    pub(crate) fn open(
+        &self,
+        state: &[u8],
+        mut tables: Binding,
+    ) -> Result<Box<dyn Program>, Stopped> {
         let active = tables.active();
         self.check_runs(active.version())?;
-        let mut own = self.types.tables().iter();
-        if active.version() == self.types.version()
+        let build = self.at(active.version());
+        let mut own = build.types.tables().iter();
+        if active.version() == build.types.version()
             && let Some(new) = own.find(|table| active.table(&table.name).is_none())
         {
             return Err(Stopped::Unreadable {
@@ -87,10 +174,14 @@ impl Build {
                 reason: format!("the new table {:?} needs a new `VERSION`", new.name),
             });
         }
-        (self.open)(state, tables)
+        let steps = build.migration.as_ref();
+        tables.converters =
+            steps.map_or_else(Converters::default, |steps| Arc::clone(&steps.tables));
+        (build.open)(state, tables)
     }
 
-    pub(crate) fn check_runs(&self, needed: u32) -> Result<(), Stopped> {
+    /// Fails unless the build has a version.
+    pub fn check_runs(&self, needed: u32) -> Result<(), Stopped> {
         if self.runs(needed) || planted("runs-any-version") {
             return Ok(());
         }
@@ -108,7 +199,7 @@ impl Build {
         to: &Types,
         bytes: Bytes,
     ) -> Result<Bytes, Error> {
-        convert_part(self.convert_command, Types::command, from, to, bytes)
+        self.convert(Part::Command, from, to, bytes)
     }
 
     pub(crate) fn convert_outcome(
@@ -117,7 +208,30 @@ impl Build {
         to: &Types,
         bytes: Bytes,
     ) -> Result<Bytes, Error> {
-        convert_part(self.convert_outcome, Types::outcome, from, to, bytes)
+        self.convert(Part::Outcome, from, to, bytes)
+    }
+
+    fn convert(&self, part: Part, from: &Types, to: &Types, bytes: Bytes) -> Result<Bytes, Error> {
+        if from == to || planted("keeps-old-encoding") {
+            return Ok(bytes);
+        }
+        let own = self.at(to.version());
+        let (mut from, mut bytes, mut given) = (from, bytes, None);
+        if let Some(steps) = own.migration_after(from.version()) {
+            let previous = &steps.previous;
+            (bytes, from) = (
+                previous.convert(part, from, &previous.types, bytes)?,
+                &previous.types,
+            );
+            given = [&steps.command, &steps.outcome][part as usize].as_ref();
+        }
+        let convert = given.cloned().unwrap_or_else(own.converters[part as usize]);
+        let converted = panics::catch(|| convert(part.of(from), part.of(to), &bytes));
+        let converted = converted.unwrap_or_else(|panic| Err(format!("the conversion {panic}")));
+        converted.map_err(|reason| Error::NotInVersion {
+            active: to.version(),
+            reason,
+        })
     }
 
     /// Replaces each of a client's commands for `shard` by bytes that every build reads alike, or by
@@ -129,7 +243,7 @@ impl Build {
         commands: &mut [Result<Bytes, Error>],
     ) {
         if !planted("trusts-clients-bytes") {
-            (self.check)(types, shard, commands);
+            (self.at(types.version()).check)(types, shard, commands);
         }
     }
 
@@ -140,7 +254,7 @@ impl Build {
         command: &[u8],
         count: u32,
     ) -> Result<Option<Shard>, Error> {
-        (self.route_command)(types, command, count)
+        (self.at(types.version()).route_command)(types, command, count)
     }
 
     /// Like [`Self::route_command`], for a query.
@@ -150,26 +264,6 @@ impl Build {
         query: &[u8],
         count: u32,
     ) -> Result<Option<Shard>, Error> {
-        (self.route_query)(types, query, count)
+        (self.at(types.version()).route_query)(types, query, count)
     }
-}
-
-fn convert<D: Datum>(from: &Arc<Shape>, to: &Arc<Shape>, bytes: &[u8]) -> Result<Bytes, String> {
-    Codec::new(to).encode(&Codec::<D>::new(from).decode(bytes)?)
-}
-
-fn convert_part(
-    convert: Convert,
-    part: fn(&Types) -> &Arc<Shape>,
-    from: &Types,
-    to: &Types,
-    bytes: Bytes,
-) -> Result<Bytes, Error> {
-    if from == to || planted("keeps-old-encoding") {
-        return Ok(bytes);
-    }
-    convert(part(from), part(to), &bytes).map_err(|reason| Error::NotInVersion {
-        active: to.version(),
-        reason,
-    })
 }

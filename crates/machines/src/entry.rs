@@ -4,7 +4,7 @@
 #![allow(missing_docs, reason = "these items are hidden")]
 
 use {
-    crate::{Delivery, Error, Link, Shard, Skipped, Types, panics::Panic},
+    crate::{Delivery, Error, Link, Retention, Shard, Skipped, Step, Types, panics::Panic},
     bytes::Bytes,
     mosaik_primitives::Digest,
     mosaik_state::topics::Turn,
@@ -115,6 +115,31 @@ pub enum Entry {
     },
     /// Rewrites the tables' files without the rows that have been replaced or removed.
     Purge,
+    /// Sets how much history the shard keeps. The first such entry begins the history.
+    Retain(Retention),
+    /// Drops the history so far.
+    Forget,
+    /// Applies entries from a backup location, in place of itself. Only a restore writes this.
+    Replay {
+        steps: Vec<Step>,
+        is_last: bool,
+    },
+    /// Marks the tables, and lets the replica `process` try the migration to `types`.
+    Try {
+        era: u64,
+        process: u64,
+        types: Types,
+    },
+    /// Like `Activate`, for a migration whose trial has begun at the index `tried`, and has passed.
+    Migrate {
+        era: u64,
+        roll: u64,
+        version: u32,
+        voters: Vec<Digest>,
+        tried: u64,
+    },
+    /// Converts up to this many rows or timers after a migration.
+    Convert(u16),
 }
 
 /// A member, and one of its operating system's processes.
@@ -141,6 +166,13 @@ impl Entry {
     pub fn encode(&self) -> Bytes {
         let bytes = postcard::to_extend(self, vec![FORMAT]);
         bytes.expect("an entry always encodes").into()
+    }
+
+    pub(crate) fn into_batch(self) -> Option<Batch> {
+        match self {
+            Self::Execute(batch) | Self::Submit(batch) | Self::SubmitWhole(batch) => Some(batch),
+            _ => None,
+        }
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {

@@ -111,6 +111,14 @@ pub enum Error {
         /// Why another shard has not.
         cause: String,
     },
+    /// The history lacks the commands that a reader has asked for, or the machine has gone back
+    /// behind the reader. The text says where the reader's next call continues.
+    #[error("{0}")]
+    HistoryGap(String),
+    /// A member is still trying a migration. A client waits for that.
+    #[doc(hidden)]
+    #[error("the migration is still being tried")]
+    Trying,
 }
 
 /// A command from [`Context::call`](crate::Context::call) has panicked, and had no effect.
@@ -272,11 +280,16 @@ pub enum Stopped {
 
 /// What [`Stopped::Unreadable`] names if a build lists other tables than a version has.
 pub(crate) const TABLE_LIST: &str = "the list of tables";
+/// What it names if a build lacks a migration.
+pub(crate) const MIGRATION: &str = "the migration";
 
 fn advise(what: &str) -> &'static str {
     match what {
         TABLE_LIST => "Keep the names of the old tables, and raise `VERSION` for a new one",
-        _ => "Keep the old fields and variants, and give new fields `#[serde(default)]`",
+        MIGRATION => "Start a build that has the machine's `migration`",
+        _ => {
+            "Keep the old fields and variants, and give new fields `#[serde(default)]`, or write a `migration`"
+        }
     }
 }
 

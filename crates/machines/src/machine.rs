@@ -1,7 +1,7 @@
 //! [`Machine`]: the state and the rules that a program writes.
 
 use {
-    crate::{Context, Skipped, Tables},
+    crate::{Context, Migration, Skipped, Tables},
     serde::{Serialize, de::DeserializeOwned},
 };
 
@@ -16,8 +16,8 @@ use {
 /// To change a rule, raise [`VERSION`](Self::VERSION), and keep the old rule for as long as
 /// [`Context::version`] is the old one. All six types are stored and sent by the names of their
 /// fields and variants. A new version can add variants anywhere, add fields that have a default, and
-/// widen integers. It cannot remove or rename a field, or give it another kind of type, such as an
-/// `Option` of the old one.
+/// widen integers. To remove or rename a field, or to give it another kind of type, such as an
+/// `Option` of the old one, it needs a [`migration`](Self::migration).
 pub trait Machine: Default + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// The newest version of the rules that this build can run. It is part of no id.
     const VERSION: u32 = 1;
@@ -104,6 +104,14 @@ pub trait Machine: Default + Serialize + DeserializeOwned + Send + Sync + 'stati
     /// not upgraded to it.
     fn upgrade(&mut self, to: u32) {
         let _ = to;
+    }
+
+    /// Returns how an earlier machine type becomes this one. The build runs that type for its
+    /// versions. An activation tries the migration on a copy first, and is refused if that fails.
+    ///
+    /// A later build can drop the migration, once all rows have been converted.
+    fn migration() -> Option<Migration<Self>> {
+        None
     }
 
     /// Returns a copy of the state, if copying is cheap, as with persistent data structures.

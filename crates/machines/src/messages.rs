@@ -12,6 +12,7 @@ use {
     crate::{
         Build, Error, Link, Output, Skipped, Types,
         entry::Encoded,
+        history::Counts,
         outputs::{MAX_BYTES, MAX_OUTPUTS, Outbox, Payload},
         planted,
     },
@@ -199,6 +200,16 @@ fn load_pairs<'de, D: Deserializer<'de>>(from: D) -> Result<Pairs, D::Error> {
 impl Exchange {
     pub(crate) fn pair(&self, shard: u32) -> Pair {
         self.pairs.get(&shard).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn counts(&self) -> Vec<(u32, Counts)> {
+        let counts = |pair: &Pair| Counts {
+            sent: pair.sent.count,
+            confirmed: pair.confirmed.count,
+            received: pair.received.count,
+        };
+        let pairs = self.pairs.iter();
+        pairs.map(|(other, pair)| (*other, counts(pair))).collect()
     }
 
     pub(crate) fn pair_mut(&mut self, shard: u32) -> &mut Pair {

@@ -8,6 +8,7 @@
 use {
     crate::{
         Encoded, Error, Link, Output, Types,
+        history::Unsent,
         outputs::{Outbox, Payload},
         planted,
     },
@@ -93,14 +94,14 @@ impl Named {
         self.0.values().any(|chain| chain.outbox.is_full())
     }
 
-    pub(crate) fn backlogs(&self) -> BTreeMap<String, Backlog> {
-        let backlog = |Chain { outbox, .. }: &Chain| Backlog {
+    pub(crate) fn backlogs(&self, unsent: &Unsent) -> BTreeMap<String, Backlog> {
+        let backlog = |name, Chain { outbox, .. }: &Chain| Backlog {
             last: outbox.last(),
-            waiting: outbox.waiting() as u64,
+            waiting: outbox.waiting() as u64 + unsent.waiting(name),
         };
         let chains = self.0.iter();
         chains
-            .map(|(name, chain)| (name.clone(), backlog(chain)))
+            .map(|(name, chain)| (name.clone(), backlog(name, chain)))
             .collect()
     }
 
@@ -108,13 +109,24 @@ impl Named {
         &mut self.0.entry(name.to_owned()).or_default().outbox
     }
 
-    /// Removes the outputs up to `link`, unless that is of another history.
-    pub(crate) fn remove_upto(&mut self, name: &str, link: Link) {
+    /// Removes the outputs up to `link`, unless that is of another history. `removed` gets each,
+    /// after the link before it.
+    pub(crate) fn remove_upto(
+        &mut self,
+        name: &str,
+        link: Link,
+        mut removed: impl FnMut(Link, &Output<Keyed>),
+    ) {
         if let Some(chain) = self.0.get_mut(name)
             && chain.outbox.has(&link)
         {
             let count = link.count + u64::from(planted("drops-unpublished-outputs"));
-            chain.outbox.remove_upto(count);
+            while let Some(output) = chain.outbox.pop_upto(count) {
+                removed(
+                    core::mem::replace(&mut chain.published, output.link),
+                    &output,
+                );
+            }
             chain.published = link;
         }
     }
@@ -129,12 +141,22 @@ impl Named {
         } else {
             last
         };
-        let (_, outputs) = outbox.page(after.count);
+        NamedPage::new(outbox.page(after.count).1, versions, is_mismatch, after)
+    }
+}
+
+impl NamedPage {
+    pub(crate) fn new(
+        outputs: Vec<Output<Keyed>>,
+        versions: &[Types],
+        is_mismatch: bool,
+        after: Link,
+    ) -> Self {
         let is_used = |types: &&Types| {
             let mut values = outputs.iter().map(|output| &output.value.output);
             values.any(|value| value.types == types.id())
         };
-        NamedPage {
+        Self {
             types: versions.iter().filter(is_used).cloned().collect(),
             outputs,
             is_mismatch,

@@ -84,6 +84,17 @@ impl Payload for Encoded {
     }
 }
 
+/// Returns as many of the first outputs as a page has.
+pub(crate) fn take_page<V: Payload>(outputs: impl Iterator<Item = Output<V>>) -> Vec<Output<V>> {
+    let mut bytes = 0;
+    let numbered = outputs.take(PAGE_OUTPUTS).enumerate();
+    let page = numbered.take_while(|(nth, output)| {
+        bytes += output.value.size();
+        *nth == 0 || bytes <= PAGE_BYTES
+    });
+    page.map(|(_, output)| output).collect()
+}
+
 /// Consecutive outputs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Page {
@@ -348,10 +359,14 @@ impl<V: Payload> Outbox<V> {
         self.last
     }
 
+    /// Removes the oldest output, if that is among the first `count` of all time.
+    pub(crate) fn pop_upto(&mut self, count: u64) -> Option<Output<V>> {
+        let first = self.outputs.pop_front_if(|first| first.link.count <= count);
+        first.inspect(|first| self.bytes -= first.value.size())
+    }
+
     pub(crate) fn remove_upto(&mut self, count: u64) {
-        while let Some(first) = self.outputs.pop_front_if(|first| first.link.count <= count) {
-            self.bytes -= first.value.size();
-        }
+        while self.pop_upto(count).is_some() {}
     }
 
     /// Returns the outputs after the first `count`, or from the oldest that remains, with the
@@ -360,16 +375,7 @@ impl<V: Payload> Outbox<V> {
         let skipped = self
             .outputs
             .partition_point(|output| output.link.count <= count);
-        let mut bytes = 0;
-        let outputs = self.outputs.range(skipped..).take(PAGE_OUTPUTS);
-        let outputs: Vec<_> = outputs
-            .enumerate()
-            .take_while(|(nth, output)| {
-                bytes += output.value.size();
-                *nth == 0 || bytes <= PAGE_BYTES
-            })
-            .map(|(_, output)| output.clone())
-            .collect();
+        let outputs = take_page(self.outputs.range(skipped..).cloned());
         let start = outputs
             .first()
             .map_or(Position::after(&self.last, 0), |first| {

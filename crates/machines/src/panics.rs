@@ -4,7 +4,7 @@
 
 use {
     crate::tables::Interrupted,
-    core::{cell::Cell, panic::AssertUnwindSafe},
+    core::{cell::Cell, fmt, panic::AssertUnwindSafe},
     serde::{Deserialize, Serialize},
     std::{panic, sync::Once},
 };
@@ -25,6 +25,12 @@ pub(crate) struct Panic {
     pub(crate) location: String,
     /// May contain other clients' data, so only operators see this.
     pub(crate) message: String,
+}
+
+impl fmt::Display for Panic {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "has panicked at {}: {}", self.location, self.message)
+    }
 }
 
 /// The caller must not use what `code` has changed before a panic. A table's interruption is no

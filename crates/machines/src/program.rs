@@ -8,7 +8,7 @@ use {
         fingerprint::Fingerprint,
         panics,
         requests::{check_key, decode_request, for_request},
-        tables::{self, Binding, NamedRows, Shelf},
+        tables::{self, Binding, Mode, NamedRows, Shelf},
     },
     bytes::Bytes,
     core::{any::Any, fmt},
@@ -71,6 +71,10 @@ pub(crate) trait Program: Send + Sync {
     fn save(&self) -> Result<Bytes, Stopped>;
 
     fn tables(&self) -> &Binding;
+
+    fn tables_mut(&mut self) -> &mut Binding;
+
+    fn into_parts(self: Box<Self>) -> (Box<dyn Any>, Binding);
 
     #[cfg_attr(not(feature = "simulation"), expect(dead_code))]
     fn machine(&self) -> &dyn Any;
@@ -156,7 +160,7 @@ pub(crate) fn initial_state<M: Machine>(types: &Types) -> Result<Bytes, Error> {
         // A row past a table's limits would otherwise halt every member at the founding entry.
         let versions = core::slice::from_ref(types);
         let mut tables = Binding::new(&Shelf::memory(), versions, NamedRows::new());
-        let bound = panics::catch(|| tables.bind(&mut machine, true));
+        let bound = panics::catch(|| tables.bind(&mut machine, Mode::Replace));
         let bound = bound.map_err(|panic| Error::Invalid(panic.message))?;
         bound.map_err(|why| Error::Invalid(why.to_string()))?;
     }
@@ -171,7 +175,25 @@ pub(crate) fn open<M: Machine>(
     let codecs = Codecs::<M>::checked(tables.active())?;
     let machine = codecs.state.decode(state);
     let mut machine = machine.map_err(codecs.unreadable("the state"))?;
-    tables.bind(&mut machine, true)?;
+    tables.bind(&mut machine, Mode::Replace)?;
+    Ok(Box::new(Typed {
+        machine,
+        codecs,
+        tables,
+    }))
+}
+
+/// Takes over the `machine` that a migration has made of the version `from`.
+pub(crate) fn adopt<M: Machine>(
+    machine: Box<dyn Any>,
+    mut tables: Binding,
+    from: u32,
+) -> Result<Box<dyn Program>, Stopped> {
+    let mut machine: M = *machine.downcast().expect("the migration is for this type");
+    let codecs = Codecs::<M>::checked(tables.active())?;
+    tables.bind(&mut machine, Mode::Migrate)?;
+    (from + 1..=codecs.version).for_each(|version| machine.upgrade(version));
+    tables.bind(&mut machine, Mode::Adopt)?;
     Ok(Box::new(Typed {
         machine,
         codecs,
@@ -210,7 +232,7 @@ impl<M: Machine> Program for Typed<M> {
             let outcome = self.machine.apply(command, &mut cx);
             codecs.outcome.encode_with_fingerprint(&outcome)
         };
-        self.tables.bind(&mut self.machine, false)?;
+        self.tables.bind(&mut self.machine, Mode::Adopt)?;
         if let Some((what, reason)) = cx.call.misfit {
             return Err(codecs.misfit(what)(reason));
         }
@@ -251,16 +273,16 @@ impl<M: Machine> Program for Typed<M> {
         let (machine, from) = (&mut self.machine, self.codecs.version);
         // The rows that `upgrade` writes are in the new version.
         self.tables.activate(types);
-        self.tables.bind(machine, true)?;
+        self.tables.bind(machine, Mode::Replace)?;
         (from + 1..=types.version()).for_each(|version| machine.upgrade(version));
         self.codecs = Codecs::checked(types)?;
-        self.tables.bind(machine, false)
+        self.tables.bind(machine, Mode::Adopt)
     }
 
     fn freeze(&self) -> Option<Box<dyn Program>> {
         let (mut machine, mut tables) = (self.machine.freeze()?, self.tables.copy());
         // If the copy lists other tables, the machine itself is saved.
-        tables.bind(&mut machine, true).ok()?;
+        tables.bind(&mut machine, Mode::Replace).ok()?;
         Some(Box::new(Self {
             machine,
             codecs: Arc::clone(&self.codecs),
@@ -287,6 +309,14 @@ impl<M: Machine> Program for Typed<M> {
 
     fn tables(&self) -> &Binding {
         &self.tables
+    }
+
+    fn tables_mut(&mut self) -> &mut Binding {
+        &mut self.tables
+    }
+
+    fn into_parts(self: Box<Self>) -> (Box<dyn Any>, Binding) {
+        (Box::new(self.machine), self.tables)
     }
 
     fn machine(&self) -> &dyn Any {

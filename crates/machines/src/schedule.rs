@@ -3,7 +3,7 @@
 use {
     crate::{
         Encoded, planted,
-        tables::{Rows, encode_key},
+        tables::{Rows, Scope, encode_key},
     },
     serde::{Deserialize, Serialize, de::DeserializeOwned},
 };
@@ -82,7 +82,37 @@ impl Schedule {
         } else {
             self.latest
         };
-        let turn = (due_ms, number);
+        self.insert((due_ms, number), timer);
+    }
+
+    /// Fails unless the timers' commands pass `check`.
+    pub(crate) fn check(
+        &self,
+        scope: Scope,
+        check: impl Fn(Encoded) -> Result<(), String>,
+    ) -> Result<(), String> {
+        let command = |row: &[u8]| decode_row::<(Turn, Timer)>(row).1.command;
+        self.timers.check(scope, |_, row| check(command(row)))
+    }
+
+    /// Replaces the commands of some timers from the key `start` on. Returns the next one's key.
+    pub(crate) fn convert(
+        &mut self,
+        start: &[u8],
+        count: usize,
+        convert: impl Fn(Encoded) -> Result<Encoded, String>,
+    ) -> Result<Option<Vec<u8>>, String> {
+        let (rows, next) = self.timers.batch(start, count);
+        for (_, row) in rows {
+            let (turn, Timer { name, command }) = decode_row(&row);
+            let command = convert(command)?;
+            self.cancel(name);
+            self.insert(turn, Timer { name, command });
+        }
+        Ok(next)
+    }
+
+    fn insert(&mut self, turn: Turn, timer: Timer) {
         let row = encode_row(&(turn, &timer));
         let reference = Reference {
             turn,

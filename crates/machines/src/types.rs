@@ -93,8 +93,16 @@ impl Types {
         self.0.id
     }
 
-    pub(crate) fn state(&self) -> &Arc<Shape> {
+    #[doc(hidden)]
+    pub fn state(&self) -> &Arc<Shape> {
         &self.0.shapes[0]
+    }
+
+    /// Returns the name of the table with this number, and the shapes of its keys and values.
+    #[doc(hidden)]
+    pub fn nth_table(&self, nth: usize) -> Option<(&str, &Shape, &Shape)> {
+        let table = self.tables().get(nth)?;
+        Some((&table.name, &table.key, &table.value))
     }
 
     pub(crate) fn tables(&self) -> &[TableType] {

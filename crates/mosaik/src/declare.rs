@@ -172,18 +172,20 @@ macro_rules! topic {
 /// ```
 ///
 /// Grammar: `[#[attr]]* vis Name = Machine, name_expr [, key: expr]*`. The keys are `election_timeout`,
-/// `require_ticket`, `shards` and `overruled_record`; see [`Config`](crate::machines::Config).
+/// `require_ticket`, `shards`, `history_age`, `history_bytes` and `overruled_record`; see [`Config`](crate::machines::Config).
 #[macro_export]
 macro_rules! machine {
     (@set $config:ident, election_timeout, $value:expr) => { $config.with_election_timeout($value) };
     (@set $config:ident, require_ticket, $value:expr) => { $config.require_ticket($value) };
     (@set $config:ident, overruled_record, $value:expr) => { $config.with_overruled_record($value) };
     (@set $config:ident, shards, $value:expr) => { $config.with_shards($value) };
+    (@set $config:ident, history_age, $value:expr) => { $config.with_history_age($value) };
+    (@set $config:ident, history_bytes, $value:expr) => { $config.with_history_bytes($value) };
     (@set $config:ident, $key:ident, $value:expr) => {
         ::core::compile_error!(::core::concat!(
             "unknown key `",
             ::core::stringify!($key),
-            "`; a machine has `election_timeout`, `require_ticket`, `shards` and `overruled_record`"
+            "`; a machine has `election_timeout`, `require_ticket`, `shards`, `history_age`, `history_bytes` and `overruled_record`"
         ))
     };
     ($(#[$attribute:meta])* $visibility:vis $name:ident = $machine:ty, $id:expr $(, $key:ident: $value:expr)* $(,)?) => {

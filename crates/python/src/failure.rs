@@ -229,6 +229,7 @@ impl From<machines::Error> for Failure {
             E::Unavailable(_) | E::VotersLackVersion { .. } => Kind::Unavailable,
             E::Unknown(_) | E::PartlyActivated { .. } => Kind::UnknownOutcome,
             E::Skipped { .. } => Kind::Skipped,
+            E::HistoryGap(_) => Kind::Gap,
             E::Closed => Kind::Closed,
             E::NotAllowed(_) => Kind::NotAllowed,
             E::Invalid(_) | E::TooLarge { .. } | E::IdInUse | E::WrongShard { .. } => {

@@ -52,7 +52,7 @@ mod _native {
         functions::{Caller, Handler, Request, Responses},
         job::{Job, Token},
         logging::{logged, set_log_level, take_logs},
-        machines::Machine,
+        machines::{History, Machine},
         node::Node,
         operation::{Operation, Wakeups},
         run_tool,

@@ -369,6 +369,9 @@ pub struct Erasure {
     /// The servers' scheduled backups, with one description for each epoch.
     #[serde(default)]
     pub backups: Vec<String>,
+    /// After a purge, the machines. Their histories keep the values that commands have had.
+    #[serde(default)]
+    pub histories: Vec<String>,
 }
 
 /// Why an operation of [`Cluster`](super::Cluster) failed. Each variant has the whole message.

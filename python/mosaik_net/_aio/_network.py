@@ -24,8 +24,9 @@ from ._waiting import IS_ASYNC, handler_loop, run
 
 
 def _erasure(text: str) -> dict[str, list[str]]:
-    # Only servers with a backup location add "backups".
-    return {key: places for key, places in json.loads(text).items() if places or key != "backups"}
+    # Only servers with a backup location add "backups", and only machines "histories".
+    found = json.loads(text).items()
+    return {key: places for key, places in found if places or key in ("pending", "set_aside")}
 
 
 class Network:
@@ -428,6 +429,7 @@ class Network:
 
         Returns where they may remain: on "pending" servers, and in copies that are "set_aside".
         If the servers have a backup location, the result also has their "backups".
+        If they have machines, it has their names as "histories", which a purge does not erase.
         """
         return _erasure(await run(_native.Cluster(self._node, None, timeout).purge()))
 

@@ -3,7 +3,7 @@
 from ._calls import Caller, Handler
 from ._jobs import Job
 from ._locks import Guard, Lock, Locks
-from ._machines import Machine
+from ._machines import History, Machine
 from ._maps import Map, Transaction, Watch
 from ._network import Network
 from ._queues import Queue, QueueJob, QueueWorker
@@ -16,6 +16,7 @@ __all__ = [
     "Consumer",
     "Guard",
     "Handler",
+    "History",
     "Job",
     "Lock",
     "Locks",

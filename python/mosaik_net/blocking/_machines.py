@@ -2,17 +2,22 @@
 # fmt: off
 """Clients of machines."""
 
+import json
 from collections.abc import Callable
-from typing import Any, Generic
+from datetime import datetime, timedelta, timezone
+from typing import Any, Generic, Literal
 
 from .. import _native
 from .._arguments import write_id
 from .._errors import InvalidValueError, UnreadableError
 from .._hints import A, Q, R, T
+from .._results import Recorded
 from ._waiting import run
 
 _NOTHING: Any = None
 _MAX_VERSION = 2**32 - 1
+_EPOCH = datetime.fromtimestamp(0, timezone.utc)
+_MILLISECOND = timedelta(milliseconds=1)
 #: A version's number, and a request without the fields that this version lacks.
 _Reduced = tuple[int, _native.Data]
 
@@ -52,6 +57,40 @@ def _send(
         if second is None or (first is not None and first[0] == second[0]):
             raise
     return run(send(data, second))
+
+
+class History(Generic[T, R]):
+    """Iterates over the commands that a machine has applied.
+
+    Where commands are missing, this raises `GapError` once, and then continues after them.
+    """
+
+    def __init__(
+        self, handle: _native.History, commands: _native.Codec, outcomes: _native.Codec
+    ) -> None:
+        self._handle, self._commands, self._outcomes = handle, commands, outcomes
+
+    def __iter__(self) -> "History[T, R]":
+        return self
+
+    def __next__(self) -> Recorded[T, R]:
+        found = run(self._handle.next())
+        if found is None:
+            raise StopIteration
+        text, command, outcome = found
+        fields = json.loads(text)
+        return Recorded(
+            time=_EPOCH + fields.pop("time_ms") * _MILLISECOND,
+            command=self._commands.decode(command),
+            outcome=None if outcome is None else self._outcomes.decode(outcome),
+            **fields,
+        )
+
+    @property
+    def begins_after(self) -> datetime | None:
+        """The time up to which the history lacks commands, as far as reading has shown."""
+        seconds = self._handle.begins_after()
+        return None if seconds is None else datetime.fromtimestamp(seconds, timezone.utc)
 
 
 class Machine(Generic[T, R, Q, A]):
@@ -99,6 +138,37 @@ class Machine(Generic[T, R, Q, A]):
         )
         answer: A = self._answers.decode(data)
         return answer
+
+    def history(
+        self,
+        start: Literal["first", "now"] | int | datetime = "first",
+        *,
+        shard: int | None = None,
+        key: str | None = None,
+        sender: str | None = None,
+        named: str | None = None,
+        follow: bool = False,
+    ) -> History[T, R]:
+        """Returns the commands from a time on, or from an index of one `shard`.
+
+        `sender` selects a service's commands, and `named` one variant. With `follow`, the iteration
+        waits for new commands. With credentials, this needs the right `audit`.
+        """
+        index, time_ms = None, None
+        if isinstance(start, datetime) and start.utcoffset() is not None:
+            time_ms = max(0, (start - _EPOCH) // _MILLISECOND)
+        elif type(start) is int and 0 <= start < 2**64:
+            index = start
+        elif start not in ("first", "now"):
+            raise InvalidValueError(
+                f'expected "first", "now", an index, or a datetime with a time zone, not {start!r}'
+            )
+        if shard is not None and (type(shard) is not int or not 0 <= shard < 256 or key is not None):
+            raise InvalidValueError(f"give either a key or a shard's number from 0, not {shard!r}")
+        handle = self._handle.history(
+            start == "now", index, time_ms, shard, _key(key), [sender, named], follow
+        )
+        return History(handle, self._commands, self._outcomes)
 
     def version(self) -> int:
         """Returns the active version."""

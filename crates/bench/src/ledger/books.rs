@@ -1,7 +1,7 @@
 //! The ledgers that are measured. Each does the baseline's work, and keeps more or less of the result.
 
 use {
-    mosaik::machines::{Client, Context, Machine, Table, Tables},
+    mosaik::machines::{Client, Context, Machine, Migration, Table, Tables},
     serde::{Deserialize, Serialize},
     std::collections::BTreeMap,
 };
@@ -11,6 +11,8 @@ const FITS: &str = "a few numbers are far below the limit of a row";
 
 mosaik::machine!(pub(super) OnlyBalances = Balances, NAME);
 mosaik::machine!(pub(super) Kept = Books<false>, NAME);
+mosaik::machine!(pub(super) Forgetful = Books<false>, NAME, history_bytes: 0);
+mosaik::machine!(pub(super) Migrated = Journal, NAME);
 mosaik::machine!(pub(super) Indexed = Books<true>, NAME);
 
 /// A client of any of them. An outcome has the positions of the refused transfers, and an answer is
@@ -118,6 +120,48 @@ impl<const IS_INDEXED: bool> Machine for Books<IS_INDEXED> {
             }
         }
         refused
+    }
+
+    fn query(&self, (): ()) -> u64 {
+        self.transfers.len()
+    }
+}
+
+/// The version after [`Books`], which has only the transfers' accounts and amounts.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Journal {
+    transfers: Table<u128, [u128; 3]>,
+}
+
+const fn essence(transfer: &Transfer) -> [u128; 3] {
+    [transfer.debit, transfer.credit, transfer.amount]
+}
+
+impl Machine for Journal {
+    type Command = Vec<Transfer>;
+    type Outcome = Vec<u32>;
+    type Query = ();
+    type Answer = u64;
+    type Output = ();
+
+    const VERSION: u32 = 2;
+
+    fn migration() -> Option<Migration<Self>> {
+        let migration = Migration::new(|_: Books<false>| Self::default());
+        Some(migration.table("transfers", |transfer| essence(&transfer)))
+    }
+
+    fn tables(&mut self, all: &mut Tables<'_>) {
+        all.add("transfers", &mut self.transfers);
+    }
+
+    fn apply(&mut self, batch: Vec<Transfer>, _: &mut Context<'_, Self>) -> Vec<u32> {
+        for transfer in &batch {
+            self.transfers
+                .insert(&transfer.id, &essence(transfer))
+                .expect(FITS);
+        }
+        Vec::new()
     }
 
     fn query(&self, (): ()) -> u64 {

@@ -17,8 +17,8 @@ const COPY_TIMEOUT: Duration = Duration::from_mins(30);
 
 pub(super) struct Loaded<'a> {
     arguments: &'a Arguments,
-    cluster: Cluster,
-    sender: Sender,
+    pub(super) cluster: Cluster,
+    pub(super) sender: Sender,
 }
 
 impl<'a> Loaded<'a> {

@@ -9,6 +9,7 @@ mod cluster;
 mod counter;
 mod load;
 mod loaded;
+mod past;
 
 use {
     crate::{end::job::Result, up_to},
@@ -48,6 +49,10 @@ enum Case {
     Timers,
     /// The servers' memory after many commands with ids
     Ids,
+    /// The rate of 10 million transfers with and without a continuous backup, and a restore
+    History,
+    /// The latency of single transfers while 10 million rows are migrated
+    Migration,
 }
 
 #[derive(clap::Args)]
@@ -169,6 +174,8 @@ pub(crate) fn server() -> Option<Program> {
     Some(match env::var_os(cluster::MACHINE)?.to_str()? {
         "balances" => program.machine(books::OnlyBalances),
         "kept" => program.machine(books::Kept),
+        "forgetful" => program.machine(books::Forgetful),
+        "migrated" => program.machine(books::Migrated),
         "indexed" => program.machine(books::Indexed),
         "counter" => program.machine(counter::Counter),
         other => crate::refuse(format!("{} names no machine: {other}", cluster::MACHINE)),
@@ -194,6 +201,15 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
     }
     if arguments.has(KEPT.case) || AFTER_KEPT.iter().any(|case| arguments.has(*case)) {
         measure_kept(arguments, baseline).await?;
+    }
+    let count = arguments
+        .transfers
+        .map_or(10 * MILLION, |count| count as u64);
+    if arguments.has(Case::History) {
+        past::history(arguments, count).await?;
+    }
+    if arguments.has(Case::Migration) {
+        past::migration(arguments, count).await?;
     }
     if arguments.has(Case::Timers) {
         counter::timers(arguments.timers as u64).await?;

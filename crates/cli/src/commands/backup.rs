@@ -1,11 +1,18 @@
 //! `mosaik backup`: the backups that `mosaik server --backup-to` has made. It needs no network.
 
 use {
+    super::{machine::stored, topic::parse},
     crate::{
+        Program,
         failure::Failure,
         io::{confirm::confirm, shown::escape_controls, units},
         offsite::{
-            catalog::Catalog, location::Location, manifest::Manifest, restore, sealing::SecretKey,
+            catalog::Catalog,
+            location::Location,
+            manifest::Manifest,
+            restore,
+            rewind::{Moment, Plan},
+            sealing::SecretKey,
         },
         session::{is_interrupted, say, unless_interrupted, warn},
         terminal::text::safe,
@@ -16,6 +23,7 @@ use {
     std::{
         io::{self, Write},
         path::PathBuf,
+        time::SystemTime,
     },
     tokio::time::timeout,
 };
@@ -26,6 +34,8 @@ Servers make these backups themselves:
   mosaik server -n shop --role server:3 --data-dir data --backup-to s3://backups/shop --backup-public-key KEY
 If all of them have lost their data, run this for one, and start all as usual:
   mosaik backup restore s3://backups/shop data --key-file backup.key
+Machines come back to their last seconds, or to an earlier moment:
+  mosaik backup restore s3://backups/shop past --key-file backup.key --at 2026-01-31T14:02:00Z
 S3 takes AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL.
 For a single backup of any node, see `mosaik group backup`.";
 
@@ -41,6 +51,10 @@ pub(crate) enum BackupCommand {
     },
     /// Restore the whole cluster on one server, which the others then join.
     Restore(RestoreArgs),
+    /// Print a machine's answer to a query, from a restored directory. Needs the machine's own program.
+    Query(stored::QueryArgs),
+    /// Write a machine's state and tables as JSON lines, from a restored directory. Needs the machine's own program.
+    Export(stored::ExportArgs),
     /// Delete the backups of an epoch that has ended.
     Delete {
         /// The servers' --backup-to.
@@ -66,7 +80,13 @@ pub(crate) struct RestoreArgs {
     /// A new data directory, or that of a server which has no data and waits for its cluster.
     #[arg(value_name = "DIR", value_hint = ValueHint::DirPath)]
     directory: PathBuf,
-    /// The backup to restore, or an epoch for its newest backup [default: the newest, unless that is doubtful or several epochs have backups]
+    /// Restore machines to this time or age, and other objects to the last backup before it [default: the latest]
+    #[arg(long, value_name = "TIME", value_parser = parse::moment)]
+    at: Option<SystemTime>,
+    /// Like --at, for the moment before a command of `mosaik machine history`: NAME:INDEX, or NAME/SHARD:INDEX.
+    #[arg(long, value_name = "COMMAND", value_parser = command, conflicts_with = "at")]
+    before: Option<Moment>,
+    /// The epoch to restore, or one backup, which without --at gets no later commands [default: the newest, unless that is doubtful or several epochs have backups]
     #[arg(long, value_name = "NAME")]
     backup: Option<String>,
     /// The secret key of an encrypted backup.
@@ -74,7 +94,14 @@ pub(crate) struct RestoreArgs {
     key_file: Option<PathBuf>,
 }
 
-pub(crate) async fn run(command: BackupCommand) -> Result<(), Failure> {
+fn command(text: &str) -> Result<Moment, &'static str> {
+    let parts = text.trim().rsplit_once(':');
+    let before = parts
+        .and_then(|(label, index)| Some(Moment::Before(label.to_owned(), index.parse().ok()?)));
+    before.ok_or("expected NAME:INDEX or NAME/SHARD:INDEX, such as bank/3:1742")
+}
+
+pub(crate) async fn run(command: BackupCommand, program: Program) -> Result<(), Failure> {
     match command {
         BackupCommand::List { url, json } => {
             let location = Location::open(&url)?;
@@ -82,8 +109,10 @@ pub(crate) async fn run(command: BackupCommand) -> Result<(), Failure> {
         }
         BackupCommand::Restore(args) => {
             let location = Location::open(&args.url)?;
-            with_warnings(&location, restore(&location, &args)).await
+            with_warnings(&location, restore(&location, &args, &program)).await
         }
+        BackupCommand::Query(args) => stored::query(args, program).await,
+        BackupCommand::Export(args) => stored::export(args, program).await,
         BackupCommand::Delete { url, epoch, yes } => {
             let location = Location::open(&url)?;
             let deleted = delete(&location, epoch.trim(), yes);
@@ -218,13 +247,26 @@ async fn delete(location: &Location, name: &str, is_confirmed: bool) -> Result<(
     Ok(())
 }
 
-async fn restore(location: &Location, args: &RestoreArgs) -> Result<(), Failure> {
+async fn restore(
+    location: &Location,
+    args: &RestoreArgs,
+    program: &Program,
+) -> Result<(), Failure> {
     let key = args.key_file.as_deref().map(SecretKey::read).transpose()?;
-    let backup = unless_interrupted(read_catalog(location))
-        .await?
-        .choose(args.backup.as_deref())?;
+    let (catalog, builds) = (
+        unless_interrupted(read_catalog(location)).await?,
+        program.machines.builds()?,
+    );
+    let moment = args
+        .at
+        .map(|time| Moment::At(time.into()))
+        .or(args.before.clone());
+    let moment = moment.unwrap_or(Moment::Latest);
+    let plan = Plan::choose(location, &catalog, args.backup.as_deref(), moment, key);
+    let plan = unless_interrupted(plan).await?;
+    let backup = plan.backup;
     say!("restoring the backup of {}", backup.time);
-    let restored = match restore::restore(location, backup, key, &args.directory).await {
+    let restored = match restore::restore(location, &plan, &builds, &args.directory).await {
         Ok(restored) => restored,
         Err(_) if is_interrupted() => return Err(Failure::interrupted()),
         Err(why) => {
@@ -244,6 +286,24 @@ async fn restore(location: &Location, args: &RestoreArgs) -> Result<(), Failure>
         safe(&restored.manifest.cluster),
         args.directory.display()
     );
+    for machine in &restored.machines {
+        let versions: Vec<_> = machine.versions.iter().map(u32::to_string).collect();
+        say!(
+            "the machine {:?} gets {} more from its history, up to {}; its servers need version {}",
+            machine.name,
+            units::counted(machine.entries, "step"),
+            machine.time,
+            versions.join(" and ")
+        );
+    }
+    if let names @ [_, ..] = &restored.others[..]
+        && !restored.machines.is_empty()
+    {
+        say!(
+            "these objects are only as of the backup, {}: {names:?}",
+            backup.time
+        );
+    }
     if !restored.has_identity {
         warn(format_args!(
             "warning: the backup has no identity; the server needs that of {}",

@@ -42,6 +42,9 @@ pub(crate) struct GrantArgs {
     /// To work in a topic's consumer group, to read a queue and claim its jobs, and to serve a function.
     #[arg(long, group = "rights", value_name = "NAME")]
     work: Vec<String>,
+    /// To read a machine's history, and to export its state.
+    #[arg(long, group = "rights", value_name = "NAME")]
+    audit: Vec<String>,
     /// All other rights, and to configure, reset, migrate, import and drop.
     #[arg(long, group = "rights", value_name = "NAME")]
     manage: Vec<String>,
@@ -55,7 +58,7 @@ pub(crate) struct GrantArgs {
 #[derive(Debug, Args)]
 pub(crate) struct RevokeArgs {
     /// All of the service's grants.
-    #[arg(long, group = "rights", conflicts_with_all = ["read", "write", "work", "manage"])]
+    #[arg(long, group = "rights", conflicts_with_all = ["read", "write", "work", "audit", "manage"])]
     all: bool,
     #[command(flatten)]
     grants: GrantArgs,
@@ -128,6 +131,7 @@ impl GrantArgs {
             (Right::Read, &self.read),
             (Right::Write, &self.write),
             (Right::Work, &self.work),
+            (Right::Audit, &self.audit),
             (Right::Manage, &self.manage),
         ];
         let groups = if self.group.is_empty() {

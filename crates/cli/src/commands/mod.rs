@@ -263,7 +263,7 @@ pub(crate) async fn run(command: Command, program: Program) -> Result<(), Failur
         Command::Gateway(args) => Box::pin(gateway::run(args)).await,
         Command::Keeper(args) => Box::pin(keeper::run(args)).await,
         Command::Cluster(command) => Box::pin(cluster::run(command)).await,
-        Command::Backup(command) => Box::pin(backup::run(command)).await,
+        Command::Backup(command) => Box::pin(backup::run(command, program)).await,
         Command::Ls(args) => Box::pin(objects::list(args)).await,
         Command::Drop(args) => Box::pin(objects::drop(args)).await,
         Command::Purge(args) => Box::pin(objects::purge(args)).await,

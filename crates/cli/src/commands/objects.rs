@@ -84,6 +84,15 @@ pub(crate) struct ListArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct PurgeArgs {
+    /// Also erase this machine's history. Repeatable.
+    #[arg(long = "history", value_name = "MACHINE", value_parser = names::parse)]
+    histories: Vec<String>,
+    #[command(flatten)]
+    common: EraseArgs,
+}
+
+#[derive(Debug, Args)]
+struct EraseArgs {
     /// Do not ask for confirmation.
     #[arg(short, long)]
     yes: bool,
@@ -99,10 +108,10 @@ pub(crate) struct DropArgs {
     #[command(flatten)]
     filter: Filter,
     #[command(flatten)]
-    common: PurgeArgs,
+    common: EraseArgs,
 }
 
-fn regular_file(path: PathBuf) -> Result<PathBuf, &'static str> {
+pub(super) fn regular_file(path: PathBuf) -> Result<PathBuf, &'static str> {
     if path.as_os_str() == "-" {
         return Err(
             "an export is a regular file, and cannot be piped; write ./- for a file with this name",
@@ -150,6 +159,14 @@ impl Client {
         &self,
         work: impl AsyncFnOnce(Cluster) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
+        self.run_with_network(async |cluster, _| work(cluster).await)
+            .await
+    }
+
+    async fn run_with_network(
+        &self,
+        work: impl AsyncFnOnce(Cluster, &mosaik::Network) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
         let secret = read_secret(self.collection_secret_file.clone())?;
         let network = self.role.join_as_client(&self.network).await?;
         let mut cluster = Cluster::new(&network);
@@ -159,7 +176,7 @@ impl Client {
         if let Some(secret) = secret.as_deref() {
             cluster = cluster.with_secret(secret);
         }
-        let outcome = Box::pin(unless_interrupted(work(cluster))).await;
+        let outcome = Box::pin(unless_interrupted(work(cluster, &network))).await;
         network.close().await;
         outcome
     }
@@ -417,11 +434,29 @@ pub(crate) async fn drop(args: DropArgs) -> Result<(), Failure> {
 }
 
 pub(crate) async fn purge(args: PurgeArgs) -> Result<(), Failure> {
-    args.client.run(async |cluster| {
+    let PurgeArgs {
+        histories,
+        common: args,
+    } = args;
+    args.client.run_with_network(async |cluster, network| {
         let listing = cluster.list(Selection::all()).await?;
+        for name in &histories {
+            if !listing.objects.iter().any(|object| object.kind == "machine" && object.name == *name) {
+                return Err(Failure::usage(format!("--history: there is no machine {name:?}; nothing was purged")));
+            }
+            say!("the history of {name:?} will be lost");
+        }
         say!("the servers of cluster {} will erase the values that were deleted, overwritten or have expired. Current values stay", listing.cluster);
         if !args.yes { confirm("purge them").await?; }
-        report(&meanwhile(cluster.purge(), ERASING).await?);
+        for name in &histories {
+            let machine: mosaik::machines::Client = mosaik::machines::Client::new(network, name);
+            machine.forget_history().await?;
+        }
+        let erasure = meanwhile(cluster.purge(), ERASING).await?;
+        report(&erasure);
+        for name in erasure.histories.iter().filter(|name| !histories.contains(name)) {
+            say!("warning: the history of the machine {name:?} keeps its commands; --history erases that too");
+        }
         for old in listing.objects.iter().filter(|it| it.state == ObjectState::Migrated && it.entries != Some(0)) {
             say!("warning: the {} keeps its entries from before a migration; drop them with --id {}", safe(&old.to_string()), old.id.short());
         }

@@ -184,7 +184,7 @@ async fn serve(
             http.bind(&network, &args.validator, FINISH_TIMEOUT)?,
         ))
     });
-    let (mut members, gateway) = match opened {
+    let ((mut members, sources), gateway) = match opened {
         Ok(opened) => opened,
         Err(failure) => {
             network.close().await;
@@ -213,10 +213,12 @@ async fn serve(
     };
     let stop = async { tokio::join!(gateway::serve(&network, gateway), hand_over) };
     let back_up = async {
-        match backups {
-            Some(backups) => Box::pin(backups.run(&network)).await,
-            None => pending().await,
-        }
+        let Some(backups) = backups else {
+            // These would keep the groups of dropped machines.
+            drop(sources);
+            return pending().await;
+        };
+        Box::pin(backups.run(&network, sources)).await
     };
     let serving = async {
         tokio::select! {

@@ -8,6 +8,8 @@
 //! EPOCH/chunks/HASH             a piece of a file
 //! EPOCH/manifests/NUMBER-TIME   a backup
 //! EPOCH/revocations/REVISION    what had been revoked at that revision of the grants
+//! EPOCH/history/SHARD/FIRST-LAST-TIME   consecutive entries of a machine's shard
+//! EPOCH/wishes/SHARD-INDEX      asks for a backup that has this entry
 //! ```
 
 use {
@@ -71,6 +73,14 @@ impl Epoch {
         format!("{self}/revocations")
     }
 
+    pub(super) fn history(self) -> String {
+        format!("{self}/history")
+    }
+
+    pub(super) fn wishes(self) -> String {
+        format!("{self}/wishes")
+    }
+
     pub(super) fn running(self) -> String {
         format!("{self}/running")
     }
@@ -100,12 +110,16 @@ impl Epoch {
         for backup in self.backups(location).await? {
             location.delete(&backup.manifest()).await?;
         }
-        for folder in [
+        let shards = location.list(&self.history()).await?.folders.into_iter();
+        let shards = shards.map(|shard| format!("{}/{shard}", self.history()));
+        for folder in shards.chain([
+            self.history(),
+            self.wishes(),
             self.manifests(),
             self.chunks(),
             self.revocations(),
             self.to_string(),
-        ] {
+        ]) {
             let names = location.list(&folder).await?.objects.into_keys();
             let deleted = stream::iter(names)
                 .map(async |name| location.delete(&format!("{folder}/{name}")).await);
@@ -199,6 +213,12 @@ impl Catalog {
         self.0
             .values()
             .filter_map(|backups| backups.last().copied())
+    }
+
+    /// Returns the epoch that has backups, if there is just one.
+    pub(super) fn only_epoch(&self) -> Option<Epoch> {
+        let mut epochs = self.last_of_each().map(|backup| backup.epoch);
+        epochs.next().filter(|_| epochs.next().is_none())
     }
 
     pub(crate) fn newest(&self) -> Option<Backup> {

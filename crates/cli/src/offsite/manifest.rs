@@ -1,7 +1,13 @@
 //! [`Manifest`]: how to put a backup's files together from chunks.
 
 use {
-    super::{blocking, catalog::Backup, location::Location, sealing},
+    super::{
+        blocking,
+        catalog::Backup,
+        location::Location,
+        pieces::Mark,
+        sealing::{self, SecretKey},
+    },
     crate::failure::Failure,
     serde::{Deserialize, Serialize},
     std::{
@@ -25,6 +31,9 @@ pub(crate) struct Manifest {
     /// The size of the chunks that the location lacked.
     pub(crate) uploaded_bytes: u64,
     pub(super) files: Vec<StoredFile>,
+    /// For each shard of a machine that has a history.
+    #[serde(default)]
+    pub(super) marks: Vec<Mark>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -51,6 +60,17 @@ impl StoredFile {
 impl Manifest {
     pub(crate) fn bytes(&self) -> u64 {
         self.files.iter().map(|file| file.bytes).sum()
+    }
+
+    pub(super) fn check_key(&self, key: Option<SecretKey>) -> Result<(), Failure> {
+        (self.key == key.map(|key| key.public().fingerprint())).ok_or_else(|| {
+            Failure::new(match &self.key {
+                Some(ending) => format!(
+                    "it is encrypted, and needs the --key-file whose public key ends in {ending:?}"
+                ),
+                None => "it is not encrypted; if you expect that, leave out --key-file".to_owned(),
+            })
+        })
     }
 
     pub(super) fn hashes(&self) -> impl Iterator<Item = &String> {

@@ -2,20 +2,24 @@
 //!
 //! A server's `schedule` has each copy `upload`ed to a `location`, whose `catalog` lists the backups, and which `pin`s the cluster.
 //! The location also keeps the `revocations` that a restore would undo, and each running epoch's `presence`.
+//! Between backups, `shipping` uploads the machines' histories in `pieces`, with which a restore can `rewind` to any moment.
 
 mod attempts;
 pub(crate) mod catalog;
 mod directory;
 pub(crate) mod location;
 pub(crate) mod manifest;
+mod pieces;
 mod pin;
 mod presence;
 mod prune;
 pub(crate) mod restore;
 mod revocations;
+pub(crate) mod rewind;
 mod s3;
 mod schedule;
 pub(crate) mod sealing;
+mod shipping;
 #[cfg(all(test, unix))]
 mod tests;
 mod upload;
@@ -27,6 +31,7 @@ use {
     location::Location,
     mosaik::{
         Network,
+        machines::archive::Source,
         network::{
             control::{Offsite, Owner},
             environment,
@@ -147,17 +152,17 @@ impl OffsiteArgs {
 
 impl Backups {
     /// Runs until the node must close and start again, because it is to get other data.
-    pub(crate) async fn run(&self, network: &Network) -> Result<(), Failure> {
+    pub(crate) async fn run(&self, network: &Network, sources: Vec<Source>) -> Result<(), Failure> {
         tokio::select! {
             biased;
             restart = self.settle(network) => restart,
-            never = self.follow_schedule(network) => match never {},
+            never = self.follow_schedule(network, sources) => match never {},
             never = self.follow_revocations(network) => match never {},
         }
     }
 }
 
-async fn blocking<T: Send + 'static>(
+pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, Failure> {
     tokio::task::spawn_blocking(work)

@@ -15,10 +15,18 @@ const MAX_BYTES: u64 = 64;
 const MAX_INTERVAL: Duration = Duration::from_mins(1);
 
 impl Epoch {
-    /// Returns until when the epoch counts as running, unless that time has passed.
-    async fn runs_until(self, location: &Location) -> Result<Option<DateTime<Utc>>, Failure> {
+    /// Returns until when the epoch has counted as running, or will.
+    pub(super) async fn last_seen(
+        self,
+        location: &Location,
+    ) -> Result<Option<DateTime<Utc>>, Failure> {
         let stored = location.get(&self.running(), MAX_BYTES).await?;
-        let until = stored.and_then(|bytes| str::from_utf8(&bytes).ok()?.parse().ok());
+        Ok(stored.and_then(|bytes| str::from_utf8(&bytes).ok()?.parse().ok()))
+    }
+
+    /// Like [`Self::last_seen`], unless that time has passed.
+    async fn runs_until(self, location: &Location) -> Result<Option<DateTime<Utc>>, Failure> {
+        let until = self.last_seen(location).await?;
         Ok(until.filter(|until| *until > Utc::now()))
     }
 }

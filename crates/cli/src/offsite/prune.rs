@@ -1,4 +1,4 @@
-//! Finds the backups and chunks that an epoch no longer needs.
+//! Finds the backups, chunks and pieces of histories that an epoch no longer needs.
 
 use {
     super::{Backups, catalog::Epoch, manifest::Manifest},
@@ -20,6 +20,8 @@ impl Backups {
         let mut unused: BTreeSet<_> = present.keys().collect();
         let backups = epoch.backups(&self.location).await?;
         let (mut names, mut damage, mut has_cut) = (Vec::new(), None, false);
+        // `None` once a manifest is unreadable.
+        let (mut marks, mut oldest_ms) = (Some(Vec::new()), 0);
         for (age, backup) in backups.iter().rev().enumerate() {
             if age >= usize::from(self.keep) && (has_cut || backup.is_doubtful) {
                 names.push(backup.manifest());
@@ -30,11 +32,16 @@ impl Backups {
                     for hash in manifest.hashes() {
                         unused.remove(hash);
                     }
+                    if let Some(marks) = &mut marks {
+                        marks.extend_from_slice(&manifest.marks);
+                    }
+                    oldest_ms = backup.time.timestamp_millis().unsigned_abs();
                     self.check_chunks(epoch, &manifest, &present).await
                 }
                 Err(why) => {
                     // The backup may need any chunk, should its manifest be repaired.
                     unused.clear();
+                    marks = None;
                     Err(why)
                 }
             };
@@ -48,6 +55,13 @@ impl Backups {
             }
         }
         names.extend(unused.into_iter().map(|hash| epoch.chunk(hash)));
+        if let Some(marks) = marks {
+            names.extend(
+                epoch
+                    .unused_pieces(&self.location, &marks, oldest_ms)
+                    .await?,
+            );
+        }
         Ok(Garbage { names, damage })
     }
 }

@@ -9,6 +9,7 @@ use {
         manifest::{CHUNK_BYTES, Manifest, StoredFile},
         pin::TENTATIVE,
         remove,
+        rewind::{Plan, Replayed},
         sealing::{self, SecretKey},
     },
     crate::{
@@ -20,10 +21,11 @@ use {
     mosaik::{
         futures::{StreamExt, TryStreamExt, stream},
         keepers::verify_backup,
+        machines::archive::Build,
         network::control,
     },
     mosaik_toolkit::files::if_found,
-    std::{fs, io::Write, path::Path, sync::Arc},
+    std::{collections::BTreeMap, fs, io::Write, path::Path, sync::Arc},
     tokio::time::{Instant, sleep},
 };
 
@@ -98,14 +100,7 @@ pub(super) async fn download(
     to: &Path,
 ) -> Result<Manifest, Failure> {
     let manifest = Manifest::read(location, backup).await?;
-    if manifest.key != key.map(|key| key.public().fingerprint()) {
-        return Err(Failure::new(match &manifest.key {
-            Some(ending) => format!(
-                "it is encrypted, and needs the --key-file whose public key ends in {ending:?}"
-            ),
-            None => "it is not encrypted; if you expect that, leave out --key-file".to_owned(),
-        }));
-    }
+    manifest.check_key(key)?;
     let fetched =
         stream::iter(&manifest.files).map(|file| fetch(location, backup.epoch, file, key, to));
     fetched
@@ -121,22 +116,26 @@ pub(crate) struct Restored {
     pub(crate) has_identity: bool,
     /// Whether a running server has taken the data.
     pub(crate) is_running: bool,
+    pub(crate) machines: Vec<Replayed>,
+    /// The objects that have no history.
+    pub(crate) others: Vec<String>,
 }
 
 async fn stage(
     location: &Location,
-    backup: Backup,
-    key: Option<SecretKey>,
+    plan: &Plan<'_>,
+    builds: &BTreeMap<String, Build>,
     data_dir: &Path,
 ) -> Result<Restored, Failure> {
     let [files, store] = ["files", "store"].map(|name| data_dir.join(INCOMING).join(name));
-    let manifest = unless_interrupted(download(location, backup, key, &files)).await?;
+    let manifest = unless_interrupted(download(location, plan.backup, plan.key, &files)).await?;
     let path = files.clone();
     let verified = blocking(move || Ok(verify_backup(&path, &|| !is_interrupted())?)).await?;
     if let Some(items) = verified.missing.first() {
         return Err(Failure::new(format!("it lacks {items}")));
     }
     let copied = control::restore(&files, &store, || !is_interrupted()).await?;
+    let (machines, others) = unless_interrupted(plan.replay(&store, builds)).await?;
     control::order_recovery(&store)?;
     let is_running = check_target(data_dir).await?;
     fs::rename(store, data_dir.join(RESTORED))?;
@@ -145,6 +144,8 @@ async fn stage(
         doubts: doubts_of(verified),
         has_identity: copied.identity,
         is_running,
+        machines,
+        others,
     })
 }
 
@@ -175,8 +176,8 @@ pub(super) async fn remove_leftovers(data_dir: &Path) -> Result<(), Failure> {
 /// Restores a server that will recover all groups alone.
 pub(crate) async fn restore(
     location: &Location,
-    backup: Backup,
-    key: Option<SecretKey>,
+    plan: &Plan<'_>,
+    builds: &BTreeMap<String, Build>,
     data_dir: &Path,
 ) -> Result<Restored, Failure> {
     check_target(data_dir).await?;
@@ -188,7 +189,7 @@ pub(crate) async fn restore(
         ));
     }
     remove_leftovers(data_dir).await?;
-    let staged = stage(location, backup, key, data_dir).await;
+    let staged = stage(location, plan, builds, data_dir).await;
     let removed = remove(data_dir.join(INCOMING)).await;
     let restored = staged?;
     if !restored.is_running {

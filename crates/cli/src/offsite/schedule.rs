@@ -6,7 +6,9 @@ use {
         catalog::{Backup, Catalog, Epoch},
         doubts_of,
         manifest::Manifest,
+        pieces::Mark,
         remove,
+        shipping::Failures,
     },
     crate::{failure::Failure, io::units, session::say, terminal::text::safe},
     chrono::{DateTime, Utc},
@@ -18,6 +20,7 @@ use {
     mosaik::{
         Digest, Network,
         keepers::{Server, verify_backup},
+        machines::archive::{Source, Stored},
         network::control::{self, Membership, Owner},
         primitives::ShortFmtExt,
     },
@@ -52,6 +55,7 @@ struct Schedule<'a> {
     absence: RefCell<Option<String>>,
     /// The damage that a backup of this server has found. It counts until the next backup.
     damage: RefCell<Option<(u64, String)>>,
+    unshipped: Failures,
 }
 
 /// A time in the future counts too, so that one wrong clock cannot suspend the backups.
@@ -60,7 +64,11 @@ fn age(time: DateTime<Utc>) -> Duration {
 }
 
 impl Backups {
-    pub(super) async fn follow_schedule(&self, network: &Network) -> Infallible {
+    pub(super) async fn follow_schedule(
+        &self,
+        network: &Network,
+        sources: Vec<Source>,
+    ) -> Infallible {
         let schedule = Schedule {
             backups: self,
             network,
@@ -68,11 +76,13 @@ impl Backups {
             failure: RefCell::default(),
             absence: RefCell::default(),
             damage: RefCell::default(),
+            unshipped: RefCell::default(),
         };
         tokio::select! {
             never = schedule.work() => never,
             never = schedule.report() => never,
             never = schedule.stay_present() => never,
+            never = self.ship_histories(network, sources, &schedule.unshipped) => never,
         }
     }
 
@@ -139,7 +149,17 @@ impl Schedule<'_> {
             let damage = self.damage.borrow().clone().map(|(_, text)| text);
             let failure = location.trouble().or_else(|| self.failure.borrow().clone());
             let failure = failure.or_else(|| self.absence.borrow().clone());
-            let causes: Vec<_> = [late, failure, damage].into_iter().flatten().collect();
+            let unshipped = self
+                .unshipped
+                .borrow()
+                .first_key_value()
+                .map(|(label, why)| {
+                    format!("the history of {label:?} is not being uploaded: {why}")
+                });
+            let causes: Vec<_> = [late, failure.or(unshipped), damage]
+                .into_iter()
+                .flatten()
+                .collect();
             shown.send_modify(|shown| {
                 shown.problem = (!causes.is_empty()).then(|| causes.join("; "));
             });
@@ -260,14 +280,25 @@ impl Schedule<'_> {
         if !own.leads {
             return Ok(*every);
         }
-        if let Some(rest) = backups
-            .last()
-            .and_then(|last| every.checked_sub(age(last.time)))
-        {
-            return Ok(rest);
+        let mut wishes = Vec::new();
+        if let Some(last) = backups.last() {
+            wishes = self.backups.open_wishes(*last).await?;
+            if let Some(rest) = every
+                .checked_sub(age(last.time))
+                .filter(|_| wishes.is_empty())
+            {
+                return Ok(rest);
+            }
         }
+        let back_up = async {
+            self.back_up(own, epoch, &catalog).await?;
+            for wish in &wishes {
+                self.backups.location.delete(wish).await?;
+            }
+            Ok(())
+        };
         let outcome = tokio::select! {
-            outcome = self.back_up(own, epoch, &catalog) => outcome,
+            outcome = back_up => outcome,
             // The next leader reuses the chunks.
             () = self.changed(Some(own)) => Ok(()),
         };
@@ -328,6 +359,10 @@ impl Schedule<'_> {
             is_doubtful: !doubts.is_empty(),
         };
         let copy = data_dir.join(OUTGOING);
+        let path = copy.clone();
+        let (mut shards, _) = blocking(move || Ok(Stored::open(&path)?.shards()?)).await?;
+        shards.retain(|stored| stored.progress.has_history);
+        manifest.marks = shards.iter().map(Mark::of).collect();
         let uploaded = self.backups.upload(&copy, backup, &mut manifest).await;
         let replaced = self.or_make_room(uploaded, own, epoch).await?;
         // The backup exists, so a failure from here on must outlast the next survey.

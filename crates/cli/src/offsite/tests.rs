@@ -5,6 +5,7 @@ use {
         Backups, OffsiteArgs,
         catalog::{Backup, Catalog, Epoch},
         manifest::{CHUNK_BYTES, Manifest, StoredFile},
+        pieces::Piece,
         restore::download,
         schedule::concerning,
         sealing::{self, PublicKey, SecretKey},
@@ -339,6 +340,46 @@ async fn one_cluster_wins_a_location_and_keeps_it_without_the_pin() {
         assert_eq!(claim(cluster).await, own);
         assert_eq!(site.object("cluster").exists(), cluster == own);
     }
+}
+
+#[tokio::test]
+async fn a_history_stays_while_a_backup_needs_it_and_goes_with_its_epoch() {
+    let (site, epoch) = (Site::new(1), backup(0, 1).epoch);
+    let location = &site.backups.location;
+    let time_ms = backup(0, 1).time.timestamp_millis().unsigned_abs();
+    let piece = |last, time_ms| Piece {
+        first: last - 9,
+        last,
+        time_ms,
+    };
+    let pieces = [
+        ("kept", piece(19, 0), false),
+        ("kept", piece(20, 0), true),
+        ("dropped", piece(10, 0), false),
+        ("new", piece(10, time_ms + 600_000), true),
+    ];
+    for (folder, piece, _) in pieces {
+        location
+            .put_verified(&piece.name(epoch, folder), "?".into())
+            .await
+            .unwrap();
+    }
+    let mark =
+        serde_json::json!({ "folder": "kept", "label": Digest::zero(), "index": 20, "time_ms": 0 });
+    let marks = [serde_json::from_value(mark).unwrap()];
+    let unused = epoch
+        .unused_pieces(location, &marks, time_ms + 600_001)
+        .await
+        .unwrap();
+    for (folder, piece, stays) in pieces {
+        assert_eq!(
+            !unused.contains(&piece.name(epoch, folder)),
+            stays,
+            "{folder}: {piece:?}"
+        );
+    }
+    epoch.delete(location).await.unwrap();
+    assert!(site.catalog().await.0.is_empty());
 }
 
 #[test]

@@ -7,20 +7,23 @@ use {
         Network,
         futures::future::{LocalBoxFuture, join_all},
         groups::Halted,
-        machines::{Config, Declaration, Error, Machine, Member, Stopped},
+        machines::{
+            Config, Declaration, Error, Machine, Member, Stopped,
+            archive::{Build, Source},
+        },
     },
+    std::collections::BTreeMap,
 };
 
 /// Gives a new member one of its leader's tasks. Returns `false` if the member has another type.
 type Leading = Box<dyn Fn(&dyn Any) -> bool + Send>;
 
 /// Opens a member of one type, and returns a future that owns the member and [watches](watch) it.
-type Open = fn(&Network, &Resolved<'_>) -> Result<LocalBoxFuture<'static, ()>, Error>;
+type Open = fn(&Network, &Resolved<'_>) -> Result<Opened<()>, Error>;
+/// Such a future, and the histories of the shards.
+type Opened<T> = (LocalBoxFuture<'static, T>, Vec<Source>);
 
-fn open<M: Machine>(
-    network: &Network,
-    machine: &Resolved<'_>,
-) -> Result<LocalBoxFuture<'static, ()>, Error> {
+fn open<M: Machine>(network: &Network, machine: &Resolved<'_>) -> Result<Opened<()>, Error> {
     let member = Member::<M>::with_config(network, &machine.name, &machine.config)?;
     if !machine
         .declarations
@@ -30,7 +33,8 @@ fn open<M: Machine>(
         let why = "the program has two machines of this name";
         return Err(Error::Invalid(why.to_owned()));
     }
-    Ok(Box::pin(watch(member)))
+    let sources = member.sources();
+    Ok((Box::pin(watch(member)), sources))
 }
 
 /// Logs why `member` has stopped. Its other shards keep running, so only a drop ends this future.
@@ -51,10 +55,11 @@ async fn watch<M: Machine>(member: Member<M>) {
     }
 }
 
-/// A declaration's expressions can read the environment, so only `server` evaluates them.
+/// A declaration's expressions can read the environment, so only the commands that need a machine evaluate them.
 struct Declared {
     evaluate: Box<dyn Fn() -> (String, Config) + Send>,
     open: Open,
+    build: fn() -> Result<Build, Error>,
     leading: Leading,
 }
 
@@ -82,8 +87,19 @@ impl Machines {
         self.0.push(Declared {
             evaluate: Box::new(move || (declaration.name(), declaration.config())),
             open: open::<M>,
+            build: Build::of::<M>,
             leading: Box::new(move |member| member.downcast_ref().map(&prepare).is_some()),
         });
+    }
+
+    /// Returns the code of each machine, by its name.
+    pub(crate) fn builds(&self) -> Result<BTreeMap<String, Build>, Failure> {
+        let named = self.0.iter().map(|declared| {
+            let (name, _) = (declared.evaluate)();
+            let build = (declared.build)().map_err(|why| cannot_open(&name, &why))?;
+            Ok((name, build))
+        });
+        named.collect()
     }
 
     /// Evaluates the names and settings, and adds the operator's `skips` to them.
@@ -123,19 +139,17 @@ pub(crate) struct Configured<'a>(Vec<Resolved<'a>>);
 
 impl Configured<'_> {
     /// Starts a member of each machine. The members run until the returned future is dropped.
-    pub(crate) fn open(
-        &self,
-        network: &Network,
-    ) -> Result<LocalBoxFuture<'static, Infallible>, Failure> {
+    pub(crate) fn open(&self, network: &Network) -> Result<Opened<Infallible>, Failure> {
         let members = self.0.iter().map(|machine| {
             let opened = (machine.declarations[0].open)(network, machine);
             opened.map_err(|why| cannot_open(&machine.name, &why))
         });
-        let members: Vec<_> = members.collect::<Result<_, _>>()?;
-        Ok(Box::pin(async {
+        let (members, sources): (Vec<_>, Vec<_>) = members.collect::<Result<_, _>>()?;
+        let running = async {
             join_all(members).await;
             pending().await
-        }))
+        };
+        Ok((Box::pin(running), sources.concat()))
     }
 }
 

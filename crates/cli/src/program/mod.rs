@@ -39,7 +39,7 @@ pub(crate) use {
 /// ```
 ///
 /// `bank server -n shop --data-dir data` then starts a server, and `bank ls -n shop` lists its
-/// objects. Only `server` runs your code.
+/// objects. Only `server` and `backup` run your code.
 #[derive(Default)]
 #[must_use = "a program does nothing until `main` is called"]
 pub struct Program {

@@ -1,6 +1,6 @@
-//! Reads group status from the store of a stopped node.
+//! Reads and extends the groups in the store of a stopped node.
 //!
-//! Runs the consensus core on the stored data but discards its outputs, so the store is unchanged.
+//! A status comes from the consensus core, whose outputs are discarded, so the store is unchanged.
 
 use {
     super::{ChunkReader, Opened, open},
@@ -8,11 +8,18 @@ use {
         StateMachine,
         status::{self, GroupStatus},
     },
-    mosaik_peers::util::{GroupId, PeerId},
-    mosaik_primitives::{Digest, time::Instant},
-    mosaik_protocol::consensus::{Config, Core, EntryBody, GroupKeyId, Outputs},
+    bytes::Bytes,
+    mosaik_peers::util::{GroupId, PeerId, random_u64},
+    mosaik_primitives::{
+        Digest,
+        time::{Instant, UnixMillis},
+    },
+    mosaik_protocol::consensus::{
+        Config, Core, EntryBody, GroupKeyId, Member, OpRun, Origin, Outputs, PeerKey,
+        wire::entry::encode_read_back_commands,
+    },
     mosaik_state::collections::Cx,
-    mosaik_storage::{DiskStore, LogStore, StoreError},
+    mosaik_storage::{DiskStore, Entry, LogStore, StoreError, WriteBatch},
     std::io::{self, Read},
 };
 
@@ -123,4 +130,32 @@ pub fn replay<M: StateMachine>(
         }
     }
     Ok(replay)
+}
+
+/// Adds commands with their times to the log of a restored group, which commits all of them. The
+/// times must not be before those in the log. Blocks.
+pub fn append(
+    store: &mut DiskStore,
+    group: GroupId,
+    commands: impl Iterator<Item = (Bytes, u64)>,
+) -> Result<(), StoreError> {
+    let last = store.load(group)?.map_or_default(|state| state.last);
+    let origin = Origin::Member(Member {
+        peer: PeerKey([0; 32]),
+        incarnation: random_u64(),
+    });
+    for ((command, time_ms), first) in commands.zip(1..) {
+        let runs = [OpRun {
+            origin,
+            first,
+            count: 1,
+        }];
+        let entry = Entry {
+            index: last.index + first,
+            term: last.term,
+            payload: encode_read_back_commands(UnixMillis(time_ms), &runs, [&command].into_iter()),
+        };
+        store.write(WriteBatch::new(group).append([entry]))?;
+    }
+    Ok(())
 }

@@ -1,4 +1,5 @@
-//! Executes commands and queries on machines, with the types of their active versions.
+//! Executes commands and queries on machines, with the types of their active versions, and reads
+//! their histories.
 
 use {
     super::functions,
@@ -9,16 +10,16 @@ use {
         problem::{Kind, Problem},
         request::Request,
         response::Reply,
-        routes::SHARD_KEY,
+        routes::{FOLLOW, HISTORY_FROM, HISTORY_TIME, NAMED, SENDER, SHARD, SHARD_KEY},
     },
     core::slice,
     mosaik::{
         dynamic::{Shape, Value},
         gateway::MACHINE_PREFIX,
-        machines::{Client, Execute, Types},
+        machines::{Client, Execute, Recorded, Since, Types},
     },
     parking_lot::Mutex,
-    std::sync::Arc,
+    std::{sync::Arc, time::UNIX_EPOCH},
 };
 
 /// Selects one of a version's shapes.
@@ -112,4 +113,67 @@ pub(crate) async fn query(request: &Request) -> Result<Reply, Problem> {
     let answer = machine.client.query(query).await;
     let answer = answer.map_err(Problem::of_read)?;
     Ok(machine.reply(answer, Types::answer).await)
+}
+
+fn since(request: &Request) -> Result<Since, Problem> {
+    Ok(match request.params.get(&HISTORY_FROM) {
+        None => request
+            .params
+            .integer(&HISTORY_TIME)
+            .map_or(Since::First, Since::UnixMillis),
+        Some("first") => Since::First,
+        Some("now") => Since::Now,
+        Some(text) if let Ok(index) = text.parse() => Since::Index(index),
+        Some(text) => Since::Cursor(text.parse().map_err(|why| Kind::Malformed.because(why))?),
+    })
+}
+
+fn shown(mut recorded: Recorded) -> Value {
+    let types = recorded.types.clone();
+    let show = |value, role: Role| json::shown(value, slice::from_ref(role(&types)));
+    recorded.command = show(recorded.command, Types::command);
+    recorded.outcome = recorded
+        .outcome
+        .map(|kept| kept.map(|outcome| show(outcome, Types::outcome)));
+    Value::Struct(recorded.into_fields())
+}
+
+pub(crate) async fn history(request: &Request) -> Result<Reply, Problem> {
+    let (since, params) = (since(request)?, &request.params);
+    let mut client = Machine::of(request).await?.client;
+    let shards = client.shards().await.map_err(Problem::of_read)?;
+    if params.get(&SHARD_KEY).is_none() {
+        let index = params.integer(&SHARD).or((shards.len() == 1).then_some(0));
+        let chosen = index.and_then(|index| shards.get(index as usize));
+        let why = format!(
+            "the parameter `shard` must be from 0 to {}",
+            shards.len() - 1
+        );
+        client = chosen.ok_or_else(|| Kind::Malformed.because(why))?.clone();
+    }
+    let mut history = client.history().from(since);
+    if let Some(sender) = params.get(&SENDER) {
+        history = history.by(sender);
+    }
+    if let Some(variant) = params.get(&NAMED) {
+        history = history.named(variant);
+    }
+    if params.get(&FOLLOW) == Some("true") {
+        history = history.follow();
+    }
+    let (commands, next, is_last) = history.page().await.map_err(Problem::of_read)?;
+    let begins = history
+        .begins_after()
+        .and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+    let members = [
+        (
+            "commands",
+            Value::Seq(commands.into_iter().map(shown).collect()),
+        ),
+        ("next", text(next)),
+        ("is_last", Value::Bool(is_last)),
+        ("shards", number(shards.len() as u64)),
+    ];
+    let begins = begins.map(|time| ("begins_after_ms", number(time.as_millis())));
+    Ok(object(members.into_iter().chain(begins)).into())
 }

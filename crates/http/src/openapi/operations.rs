@@ -175,6 +175,27 @@ impl Types {
                 let shapes = shapes.map(|role| (role, simple("string")));
                 record([("version", simple("integer"))].into_iter().chain(shapes))
             }
+            Body::History => {
+                let numbers = ["shard", "index", "time_ms", "version", "from_shard?"];
+                let command = numbers
+                    .map(|name| (name, simple("integer")))
+                    .into_iter()
+                    .chain([
+                        ("cause", simple("string")),
+                        ("sender", json!({ "type": ["string", "null"] })),
+                        // These have the types of the command's own version.
+                        ("command", json!({})),
+                        ("outcome?", json!({})),
+                        ("skipped?", simple("string")),
+                    ]);
+                record([
+                    ("commands", list(&record(command))),
+                    ("next", simple("string")),
+                    ("is_last", simple("boolean")),
+                    ("shards", simple("integer")),
+                    ("begins_after_ms?", simple("integer")),
+                ])
+            }
             Body::Entries => record([
                 self.entries(),
                 ("next", json!({ "type": ["string", "null"] })),

@@ -125,6 +125,13 @@ impl core::fmt::Debug for OwnDigests {
 }
 
 impl OwnDigests {
+    /// Adds work for another thread.
+    pub(super) fn add_job(&mut self, job: Job) {
+        let earlier = self.job.get_mut().ok().and_then(Option::take);
+        let both: Job = Box::new(move || earlier.into_iter().chain([job]).for_each(|job| job()));
+        self.job = Some(both).into();
+    }
+
     pub(super) fn forget_from(&mut self, index: u64) {
         self.states.retain(|state| state.index < index);
     }
@@ -173,7 +180,7 @@ impl Replica {
                     stopped.get_or_init(|| why);
                 }
             });
-            digests.job = Some(job).into();
+            digests.add_job(job);
         } else {
             let found = program.fingerprint()?;
             own.get_or_init(|| (found.hash, Size::from(&found)));

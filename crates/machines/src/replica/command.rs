@@ -6,6 +6,7 @@ use {
         Encoded, Keyed, Skipped, Stopped,
         context::{Call, Cause, Effect, Hashed},
         fingerprint::mix,
+        history::{self, Origin},
         messages::{Kind, Message},
         panics, planted,
         program::{Applied, Input, Program},
@@ -186,6 +187,16 @@ impl Replica {
             command,
             result: &result,
         });
+        if self.ledger.history.is_kept() {
+            let origin = match source {
+                Source::Client { nth, .. } => Origin::Client(nth),
+                Source::Leader { .. } => Origin::Leader(command.clone()),
+                Source::Timer { .. } => Origin::Timer(command.clone()),
+                Source::Shard { from, kind } => Origin::Shard(from, kind.clone(), command.clone()),
+            };
+            let outcome = result.as_ref().map(|applied| &applied.outcome.bytes);
+            self.own.ran.push(history::Ran::new(origin, outcome));
+        }
         Ok(result.map(|Applied { outcome, effects }| {
             self.ledger.record(&outcome, effects, types, place);
             outcome

@@ -5,7 +5,7 @@
 use {
     super::Replica,
     crate::{
-        Shard,
+        Retention, Shard,
         entry::{Entry, Statement, Subject},
         planted,
     },
@@ -41,6 +41,8 @@ pub struct View {
     pub has_topic: bool,
     /// Whether the first shard has confirmed this build's number of shards, or this is the first.
     pub may_found: bool,
+    /// How much history this member's settings keep, if it has a place for any.
+    pub retention: Option<Retention>,
 }
 
 /// When this member last did what it does at intervals.
@@ -75,7 +77,11 @@ impl Replica {
             return self.report(paused).into_iter().collect();
         }
         if self.owes_statement() {
-            return vec![Entry::Statement(self.statement())];
+            // The history begins before any member serves.
+            let retention = self.retention(view).into_iter();
+            return retention
+                .chain([Entry::Statement(self.statement())])
+                .collect();
         }
         let mut entries: Vec<_> = self.votes().collect();
         match view.leads {
@@ -85,6 +91,8 @@ impl Replica {
                 entries.push(Entry::Destination { era, is_topic });
             }
             Some(_) => {
+                entries.extend(self.retention(view));
+                entries.extend(self.conversion());
                 entries.extend(self.absences(view));
                 entries.extend(self.resumption(view));
                 entries.extend(self.marks(view, timers));

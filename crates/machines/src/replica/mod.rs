@@ -5,17 +5,23 @@
 //! Commands come from batches (`execute`), other shards (`deliver`) and timers (`ticks`), and
 //! `command` runs each. After a panic, `skips` decides whether to skip the command, and `undo` goes
 //! back to it. `duties` decides which entries this member proposes by itself, and `status` what it shows.
-//! `tables` looks after the program's tables, and those of the timers and the `ids`.
+//! `tables` looks after the program's tables, and those of the timers and the `ids`. `activation` and
+//! `migrating` change the version. `history`, `outputs` and `export` have what others read.
 
+mod activation;
 mod audit;
 mod command;
 mod deliver;
 mod duties;
 mod execute;
+mod export;
+mod history;
 mod ids;
+mod migrating;
+mod outputs;
 mod repeats;
 mod skips;
-mod snapshot;
+pub(crate) mod snapshot;
 mod status;
 mod stored;
 mod tables;
@@ -30,21 +36,22 @@ pub use {
     audit::Job,
     command::Caller,
     duties::{Timers, View},
+    export::{Content, Export, Part, PartName},
     skips::{Pause, Skip},
     status::Status,
 };
 
 use {
     crate::{
-        Build, Error, Frozen, Link, NamedPage, Shard, Skipped, Stopped, Types,
+        Build, Error, Frozen, Shard, Stopped, Types,
         entry::{Encoded, Entry, Reply, process_of},
         fingerprint::mix,
+        history::{self as past, History, Unsent},
         messages::Exchange,
         named::Named,
-        outputs::{Outbox, Page},
+        outputs::Outbox,
         planted,
         program::Program,
-        requests::for_request,
         schedule::Schedule,
         tables::{Binding, Memory, NamedRows, Shelf, catch_loss},
     },
@@ -53,8 +60,10 @@ use {
     command::{Interruption, Witness},
     core::{
         fmt,
+        ops::Range,
         sync::atomic::{AtomicU64, Ordering},
     },
+    migrating::{Migrating, Trial},
     mosaik_primitives::Digest,
     repeats::Repeats,
     serde::{Deserialize, Serialize},
@@ -97,6 +106,9 @@ struct Ledger {
     /// Whether a leader in that lineage has had tasks of the program.
     has_tasks: bool,
     skips: Skips,
+    history: History,
+    unsent: Unsent,
+    migrating: Migrating,
 }
 
 /// What a member's process knows about itself.
@@ -129,6 +141,17 @@ struct Own {
     is_purging: bool,
     /// Whether that copy may have a file that is beyond repair.
     has_damaged_checkpoint: bool,
+    /// The time of the latest entry.
+    time_ms: u64,
+    /// That entry's commands, until the history has them.
+    ran: Vec<past::Ran>,
+    /// The indices of the latest entries that a restore has replayed.
+    replayed: Range<u64>,
+    trial: Option<Trial>,
+    /// The number of `Convert` entries that have had work.
+    conversion_steps: u64,
+    /// Whether the replica only reads a stopped node's data.
+    is_offline: bool,
 }
 
 /// One member's copy of a machine.
@@ -174,6 +197,12 @@ impl Replica {
                 shelf: Shelf::new(Arc::new(Memory), 1),
                 is_purging: false,
                 has_damaged_checkpoint: false,
+                time_ms: 0,
+                ran: Vec::new(),
+                replayed: 0..0,
+                trial: None,
+                conversion_steps: 0,
+                is_offline: false,
             },
             undo: Undo::default(),
         }
@@ -199,6 +228,11 @@ impl Replica {
     pub fn skipping(mut self, positions: Vec<u64>) -> Self {
         self.own.unwanted = positions;
         self
+    }
+
+    /// Lets the replica answer queries without a group, after the entries that it has been given.
+    pub const fn go_offline(&mut self) {
+        self.own.is_offline = true;
     }
 
     /// Keeps the position of the running command in `running`, and 0 at other times.
@@ -246,18 +280,34 @@ impl Replica {
         if self.own.stopped.get().is_some() || self.loss().is_some() {
             return None;
         }
-        if self.own.paused.is_none() {
-            self.undo.record(entry, place);
-        }
-        let applied = catch_loss(|| {
-            let reply = self.step(entry, place, witness)?;
-            self.advance_checkpoint().map(|()| reply)
+        let applied = catch_loss(|| match Entry::decode(entry) {
+            Some(Entry::Replay { steps, is_last }) => self.replay(&steps, is_last, witness),
+            decoded => self.apply_logged(decoded, entry, place, witness),
         });
         self.own.running.store(0, Ordering::Relaxed);
         applied?.map_err(|why| self.stop(why)).ok()
     }
 
-    fn step(&mut self, entry: &[u8], place: Place, witness: Witness<'_>) -> Result<Reply, Stopped> {
+    /// Applies the `decoded` form of `entry`, and keeps the entry for undoing.
+    fn apply_logged(
+        &mut self,
+        decoded: Option<Entry>,
+        entry: &[u8],
+        place: Place,
+        witness: Witness<'_>,
+    ) -> Result<Reply, Stopped> {
+        self.undo.record(entry, place);
+        let reply = self.step(decoded, entry, place, witness)?;
+        self.advance_checkpoint().map(|()| reply)
+    }
+
+    fn step(
+        &mut self,
+        decoded: Option<Entry>,
+        entry: &[u8],
+        place: Place,
+        witness: Witness<'_>,
+    ) -> Result<Reply, Stopped> {
         let ledger = &mut self.ledger;
         ledger.index += 1;
         if core::mem::replace(&mut ledger.term, place.term) != place.term {
@@ -266,12 +316,19 @@ impl Replica {
                 .fold(ledger.era, mix);
         }
         self.own.position = skips::first_position(ledger.index);
-        let entry = Entry::decode(entry).ok_or(Stopped::Format { what: "a command" })?;
-        match self.run(entry, place, witness) {
-            Ok(reply) => Ok(reply),
-            Err(Interruption::Paused) => Ok(Reply::Withheld),
-            Err(Interruption::Stopped(why)) => Err(why),
+        self.own.time_ms = place.time_ms;
+        self.own.ran.clear();
+        let decoded = decoded.ok_or(Stopped::Format { what: "a command" })?;
+        let reply = match self.run(decoded, place, witness) {
+            Ok(reply) => reply,
+            Err(Interruption::Paused) => Reply::Withheld,
+            Err(Interruption::Stopped(why)) => return Err(why),
+        };
+        // The entries of a pause are recorded by the skip that ends it.
+        if self.own.paused.is_none() && self.ledger.history.head.index < self.ledger.index {
+            self.record(entry, place, false);
         }
+        Ok(reply)
     }
 
     fn run(
@@ -283,6 +340,8 @@ impl Replica {
         let ledger = &mut self.ledger;
         match entry {
             Entry::Activate { era, .. }
+            | Entry::Try { era, .. }
+            | Entry::Migrate { era, .. }
             | Entry::Mark { era, .. }
             | Entry::Destination { era, .. }
             | Entry::Stored { era, .. }
@@ -333,6 +392,22 @@ impl Replica {
                 Ok(None) => {}
                 Err(why) => return Ok(Reply::NotActivated(why)),
             },
+            Entry::Migrate {
+                roll,
+                version,
+                voters,
+                tried,
+                ..
+            } => match ledger.versions.agreed(version, roll, &voters) {
+                Ok(Some(types)) => return self.migrate(types, tried),
+                Ok(None) => {}
+                Err(why) => return Ok(Reply::NotActivated(why)),
+            },
+            Entry::Try { process, types, .. } => self.begin_trial(process, types)?,
+            Entry::Convert(count) => self.convert(count.into())?,
+            Entry::Retain(retention) => self.retain(retention, place),
+            Entry::Forget => self.forget(),
+            Entry::Replay { .. } => return Err(Stopped::Format { what: "a replay" }.into()),
             Entry::Execute(batch) => return self.execute(&batch, usize::MAX, place, witness),
             Entry::Submit(batch) => {
                 ledger.repeats.keep_ids(place.time_ms);
@@ -345,10 +420,7 @@ impl Replica {
             Entry::Lead => {}
             Entry::Purge => self.purge(),
             Entry::Destination { is_topic, .. } => ledger.outbox.is_for_topic = is_topic,
-            Entry::Stored { count, .. } => {
-                let count = count + u64::from(planted("drops-unstored-outputs"));
-                ledger.outbox.remove_upto(count);
-            }
+            Entry::Stored { count, .. } => self.note_stored(count),
             Entry::Exchange {
                 types,
                 deliveries,
@@ -369,7 +441,7 @@ impl Replica {
             Entry::Resume {
                 lineage, has_tasks, ..
             } => (ledger.lineage, ledger.has_tasks) = (Some(lineage), has_tasks),
-            Entry::Published { name, link, .. } => ledger.named.remove_upto(&name, link),
+            Entry::Published { name, link, .. } => self.note_published(&name, link),
             Entry::Absent(members) => {
                 let (absent, versions) = (&mut ledger.skips.absent, &ledger.versions);
                 absent.extend(members);
@@ -399,27 +471,6 @@ impl Replica {
             self.ledger.versions.activate(types);
         }
         Ok(())
-    }
-
-    fn activate(&mut self, types: Types) -> Result<Reply, Interruption> {
-        if self.program.is_none() {
-            return Ok(Reply::Done);
-        }
-        self.own.build.check_runs(types.version())?;
-        let upgrade = |program: &mut dyn Program| match program.tables().check_activation(&types) {
-            Ok(()) => program.upgrade(&types).map(Ok),
-            refused => Ok(refused),
-        };
-        let upgraded = self.guarded(None, upgrade)?;
-        let upgraded = upgraded.map_err(|Skipped { location }| Error::Skipped { location });
-        if let Err(why) = upgraded.flatten() {
-            return Ok(Reply::NotActivated(why));
-        }
-        self.ledger.versions.activate(types);
-        self.ledger.audit.note_change(0);
-        // A later build may lack the earlier versions, and so must not find them in a log.
-        self.own.compactions += u64::from(!planted("keeps-old-log"));
-        Ok(Reply::Done)
     }
 
     /// Notes whether the state has a statement of this process. From then on, the member has
@@ -460,55 +511,11 @@ impl Replica {
     /// Returns the machine's own gauges, or none while the member does not serve.
     pub fn gauges(&self) -> Vec<(&'static str, f64)> {
         let program = self.program.as_deref().filter(|_| self.serving().is_ok());
-        program.map_or_default(Program::gauges)
-    }
-
-    /// Returns the outputs of this name for a topic whose last link from this shard is `last`.
-    pub fn named_outputs(&self, name: &str, last: Link) -> Result<NamedPage, Error> {
-        self.serving()?;
-        let Ledger {
-            named, versions, ..
-        } = &self.ledger;
-        Ok(named.page(name, last, versions.all()))
-    }
-
-    /// Returns the outputs after the first `count`, or from the oldest that this replica has.
-    pub fn outputs(&self, count: u64) -> Result<Page, Error> {
-        self.serving()?;
-        let (start, outputs) = self.ledger.outbox.page(count);
-        let mut types = self.ledger.versions.all().to_vec();
-        types.retain(|types| {
-            outputs
-                .iter()
-                .any(|output| output.value.types == types.id())
-        });
-        Ok(Page {
-            start,
-            outputs,
-            types,
-        })
-    }
-
-    /// Returns the entry that activates `version`, once all `voters` have answered the roll call
-    /// `roll` and can run it. Returns `None` if the version is active.
-    pub fn activation(
-        &self,
-        version: u32,
-        roll: u64,
-        voters: Vec<Digest>,
-    ) -> Result<Option<Entry>, Error> {
-        self.serving()?;
-        let agreed = self.ledger.versions.agreed(version, roll, &voters)?;
-        // The entry checks this again. With several shards, none should begin if another cannot.
-        if let Some((types, program)) = agreed.as_ref().zip(self.program.as_ref()) {
-            for_request(|| program.tables().check_activation(types))?;
+        let mut gauges = program.map_or_default(Program::gauges);
+        if let count @ 1.. = self.conversions() {
+            gauges.push(("tables_to_convert", count as f64));
         }
-        Ok(agreed.map(|_| Entry::Activate {
-            era: self.ledger.era,
-            roll,
-            version,
-            voters,
-        }))
+        gauges
     }
 
     /// Returns the program's machine, once that has been founded, and unless a panic or a loss has torn it.

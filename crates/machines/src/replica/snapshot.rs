@@ -4,11 +4,11 @@
 use {
     super::{Ledger, Replica, audit::OwnDigests, stored, undo::Undo},
     crate::{
-        Stopped,
+        Head, Progress, Stopped, Types,
         fingerprint::mix,
         planted,
         program::Program,
-        tables::{Binding, Lost, NamedRows, Rows, Saved, Shelf},
+        tables::{Binding, Generations, Lost, NamedRows, Rows, Saved, Shelf},
     },
     bytes::Bytes,
     serde::{Deserialize, Serialize},
@@ -20,7 +20,7 @@ use {
 
 /// Precedes the ledger, the tables, the state's fingerprint, and the state. Another format needs
 /// another prefix.
-const PREFIX: &[u8] = b"mosaik machine 6\0";
+const PREFIX: &[u8] = b"mosaik machine 7\0";
 const MALFORMED: Stopped = Stopped::Format {
     what: "the snapshot",
 };
@@ -29,6 +29,7 @@ const MALFORMED: Stopped = Stopped::Format {
 struct SavedTables {
     of_ledger: Vec<Saved>,
     of_program: Vec<(String, Saved)>,
+    generations: Generations,
 }
 
 /// Returns the ledger, the tables, the state's fingerprint, and the state.
@@ -43,11 +44,31 @@ fn decode(snapshot: &[u8]) -> Option<(Ledger, SavedTables, u64, &[u8])> {
     Some((ledger, tables, fingerprint, state))
 }
 
+pub(crate) fn progress(snapshot: &[u8]) -> Result<Progress, Stopped> {
+    let (
+        Ledger {
+            index,
+            history,
+            versions,
+            ..
+        },
+        ..,
+    ) = decode(snapshot).ok_or(MALFORMED)?;
+    Ok(Progress {
+        head: Head {
+            index,
+            ..history.head
+        },
+        has_history: history.retention.is_some(),
+        first_version: versions.active().map_or(0, Types::version),
+    })
+}
+
 impl SavedTables {
     /// Fills the ledger's tables, and returns the program's. Returns `None` if one is malformed.
     fn open(self, ledger: &mut Ledger, shelf: &Arc<Shelf>) -> Result<Option<NamedRows>, Lost> {
         ledger.use_shelf(shelf);
-        for (rows, saved) in ledger.tables_mut().into_iter().zip(self.of_ledger) {
+        for (rows, saved) in ledger.tables_mut().zip(self.of_ledger) {
             match saved.open(shelf)? {
                 Some(opened) => *rows = opened,
                 None => return Ok(None),
@@ -106,15 +127,11 @@ impl Replica {
         })?;
         let (state, fingerprint) = saved.unwrap_or_default();
         let mut tables = SavedTables {
-            of_ledger: self
-                .ledger
-                .tables()
-                .iter()
-                .map(|rows| rows.save())
-                .collect(),
-            of_program: Vec::new(),
+            of_ledger: self.ledger.tables().map(Rows::save).collect(),
+            ..SavedTables::default()
         };
         if let Some(program) = &self.program {
+            tables.generations = program.tables().generations.clone();
             let named = &mut tables.of_program;
             (program.tables()).each(|name, rows| named.push((name.to_owned(), rows.save())));
         }
@@ -146,6 +163,7 @@ impl Replica {
             self.own.compactions += 1;
         }
         self.own.shelf = self.own.shelf.renewed(self.own.shard.count);
+        let generations = tables.generations.clone();
         let Ok(rows) = tables.open(&mut ledger, &self.own.shelf) else {
             return Ok(());
         };
@@ -156,7 +174,11 @@ impl Replica {
             (self.own.process, self.own.stated) = (mix(self.own.process, ledger.index), None);
         }
         if let Some(active) = ledger.versions.active() {
-            let tables = Binding::new(&self.own.shelf, ledger.versions.all(), rows);
+            let mut tables = Binding::new(&self.own.shelf, ledger.versions.all(), rows);
+            tables.generations = generations;
+            if tables.conversions() > 0 || ledger.migrating.has_timers_to_convert() {
+                self.own.build.check_converts(active)?;
+            }
             let program = self.own.build.open(state, tables)?;
             let restored = program.fingerprint()?;
             if restored.hash != saved && !planted("trusts-snapshots") {

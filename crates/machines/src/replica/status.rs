@@ -3,8 +3,8 @@
 #![allow(missing_docs, reason = "these items are hidden")]
 
 use {
-    super::{Pause, Replica, Skip},
-    crate::{Backlog, Error, Pair, Pairs, Types, entry::Subject, planted},
+    super::{Pause, Replica, Skip, outputs::OWN},
+    crate::{Backlog, Error, Pair, Pairs, Types, entry::Subject, planted, tables::Rows},
     mosaik_primitives::Digest,
     std::{collections::BTreeMap, sync::Arc},
 };
@@ -54,6 +54,8 @@ pub struct Status {
     pub write_failure: Option<(bool, String)>,
     /// Whether files with purged rows are still in use.
     pub is_purging: bool,
+    /// Grows while a migration's rows are being converted.
+    pub conversion_steps: u64,
     /// Grows whenever the member must replace its log by a snapshot.
     pub compactions: u64,
     /// Whether [`Replica::duties`] may return entries as time passes, apart from ticks.
@@ -119,8 +121,7 @@ impl Status {
 impl Replica {
     pub(super) fn is_current(&self) -> bool {
         let own = &self.own;
-        own.stated.is_some()
-            && self.is_listed()
+        (own.stated.is_some() && self.is_listed() || own.is_offline)
             && own.paused.is_none()
             && own.stopped.get().is_none()
             && self.loss().is_none()
@@ -154,6 +155,7 @@ impl Replica {
             let failure = failure.map(|(is_flush, why)| (is_flush, why.to_owned()));
             write_failure = write_failure.take().max(failure);
         });
+        state_bytes -= ledger.history.tables().map(Rows::bytes).sum::<u64>();
         Status {
             versions: ledger.versions.all().to_vec(),
             term: ledger.term,
@@ -165,8 +167,8 @@ impl Replica {
             last_skip: ledger.skips.last.clone(),
             has_topic: ledger.outbox.is_for_topic,
             outputs: ledger.outbox.count(),
-            held_outputs: ledger.outbox.waiting() as u64,
-            named: Arc::new(ledger.named.backlogs()),
+            held_outputs: ledger.outbox.waiting() as u64 + ledger.unsent.waiting(OWN),
+            named: Arc::new(ledger.named.backlogs(&ledger.unsent)),
             is_outbox_full: ledger.lacks_room_for_outputs(),
             pairs: Pairs::clone(&ledger.exchange.pairs),
             timers: ledger.schedule.len(),
@@ -179,12 +181,14 @@ impl Replica {
             loss: self.loss().map(str::to_owned),
             write_failure,
             is_purging,
+            conversion_steps: own.conversion_steps,
             compactions: own.compactions,
             is_busy: match &own.paused {
                 Some(paused) => self.report(paused).is_some(),
                 None => {
                     self.program.is_none()
                         || is_merging
+                        || self.conversions() > 0
                         || self.owes_statement()
                         || needs_mark(Subject::Effects)
                         || needs_mark(Subject::State)

@@ -1,4 +1,4 @@
-//! A replica's tables: the program's, and those of the timers and the ids.
+//! A replica's tables: the program's, and those of the timers, the ids and the history.
 
 use {
     super::{Ledger, Replica},
@@ -16,16 +16,19 @@ macro_rules! own_tables {
         $($borrow)* $ledger.schedule.names,
         $($borrow)* $ledger.repeats.timed.newer,
         $($borrow)* $ledger.repeats.timed.older,
+        $($borrow)* $ledger.unsent.rows,
     ]};
 }
 
 impl Ledger {
-    pub(super) const fn tables(&self) -> [&Rows; 4] {
-        own_tables!(self, &)
+    pub(super) fn tables(&self) -> impl Iterator<Item = &Rows> {
+        let fixed = own_tables!(self, &).into_iter();
+        fixed.chain(self.history.tables())
     }
 
-    pub(super) const fn tables_mut(&mut self) -> [&mut Rows; 4] {
-        own_tables!(self, &mut)
+    pub(super) fn tables_mut(&mut self) -> impl Iterator<Item = &mut Rows> {
+        let fixed = own_tables!(self, &mut).into_iter();
+        fixed.chain(self.history.tables_mut())
     }
 
     /// Gives a ledger without timers or timed ids a place for them.
@@ -47,14 +50,14 @@ impl Replica {
     }
 
     pub(super) fn each_table(&self, mut visit: impl FnMut(&Rows)) {
-        self.ledger.tables().into_iter().for_each(&mut visit);
+        self.ledger.tables().for_each(&mut visit);
         if let Some(program) = &self.program {
             program.tables().each(|_, rows| visit(rows));
         }
     }
 
-    fn each_table_mut(&mut self, mut visit: impl FnMut(&mut Rows)) {
-        self.ledger.tables_mut().into_iter().for_each(&mut visit);
+    pub(super) fn each_table_mut(&mut self, mut visit: impl FnMut(&mut Rows)) {
+        self.ledger.tables_mut().for_each(&mut visit);
         if let Some(program) = &self.program {
             program.tables().each(|_, rows| visit(rows));
         }

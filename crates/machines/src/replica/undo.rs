@@ -4,7 +4,7 @@
 
 use {
     super::{Ledger, Place, Replica, Skip, command::Witness, skips::index_of},
-    crate::{Stopped, planted, program::Program, tables::Binding},
+    crate::{Entry, Stopped, planted, program::Program, tables::Binding},
     bytes::Bytes,
 };
 
@@ -50,6 +50,11 @@ impl Undo {
 
     pub(super) const fn is_replaying(&self) -> bool {
         self.skip.is_some()
+    }
+
+    /// Returns the position of the command that is being skipped.
+    pub(super) fn skipped(&self) -> Option<u64> {
+        self.skip.as_ref().map(|skip| skip.position)
     }
 
     pub(super) fn skip_at(&mut self, position: u64) -> Option<&mut Skip> {
@@ -130,11 +135,15 @@ impl Replica {
         (self.own.paused, self.undo.skip) = (None, Some(skip));
         self.own.digests.forget_from(index);
         for (entry, place) in earlier {
-            self.step(entry, *place, &mut |_| {})?;
+            self.step(Entry::decode(entry), entry, *place, &mut |_| {})?;
         }
-        self.step(last, *last_place, witness)?;
+        self.step(Entry::decode(last), last, *last_place, witness)?;
         if !self.has_just_skipped() || self.own.paused.is_some() {
             return Err(cannot);
+        }
+        let void = &entries[earlier.len() + 1..];
+        for (nth, (entry, place)) in void.iter().enumerate() {
+            self.record(entry, *place, nth + 1 < void.len());
         }
         let ledger = &mut self.ledger;
         (ledger.index, ledger.term, ledger.era) = (now.index, now.term, now.era);

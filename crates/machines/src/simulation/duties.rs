@@ -8,7 +8,7 @@ use {
         report::Checked,
         world::World,
     },
-    crate::{Status, Timers, View},
+    crate::{Retention, Status, Timers, View},
     core::time::Duration,
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::Input,
@@ -16,6 +16,11 @@ use {
 
 /// How often a busy replica is asked for its duties.
 const INTERVAL: Duration = Duration::from_millis(100);
+/// So short that a run drops segments for their size and for their age.
+const RETENTION: Retention = Retention {
+    age_ms: 10_000,
+    bytes: 64 << 10,
+};
 
 #[derive(Default)]
 pub(super) struct Duties {
@@ -125,6 +130,7 @@ impl World<'_> {
                 voters: process.voters.clone(),
                 has_topic: self.habits.has_topic,
                 may_found: true,
+                retention: self.habits.has_topic.then_some(RETENTION),
             };
             for entry in process.replica.duties(&view, &mut process.duties.timers) {
                 process.duties.pending += 1;

@@ -143,7 +143,8 @@ impl Release {
         check: impl Fn(&M) -> Result<(), String> + 'static,
     ) {
         self.invariants.push(Box::new(move |machine| {
-            check(machine.downcast_ref().expect("a member runs its own build"))
+            // Before a migration, the member runs the earlier type.
+            machine.downcast_ref().map_or(Ok(()), &check)
         }));
     }
 }

@@ -133,7 +133,13 @@ impl World<'_> {
         let version = self.builds[self.upgrade.target].types.version();
         let voters = process.voters.clone();
         match process.replica.activation(version, roll, voters) {
-            Ok(Some(entry)) => process.propose(entry.encode(), Waiter::Activation),
+            Ok(Some(entry)) => {
+                process.propose(entry.encode(), Waiter::Activation);
+                if matches!(entry, Entry::Try { .. }) {
+                    self.later(process, 4 * INTERVAL, Happening::Activation(activation));
+                }
+            }
+            Err(Error::Trying) => self.later(process, INTERVAL, Happening::Activation(activation)),
             Err(Error::VotersLackVersion { .. }) if self.now() < since + PATIENCE => {
                 self.later(process, INTERVAL, Happening::Activation(activation));
             }

@@ -3,17 +3,16 @@
 
 use {
     super::{
-        Key, Rows, Shelf, Table,
-        table::{Contents, Format, Listing},
+        Key, Rows, Scope, Shelf, Table,
+        format::{Ages, Converters, Erased, Exported, Format},
+        table::{Contents, Listing},
     },
-    crate::{
-        Error, Machine, Stopped, Types, codec::Codec, error::TABLE_LIST, fingerprint::mix, planted,
-    },
+    crate::{Error, Machine, Stopped, Types, error::TABLE_LIST, fingerprint::mix, planted},
     bytes::Bytes,
     core::fmt,
     mosaik_primitives::shape::Shape,
     parking_lot::Mutex,
-    serde::{Serialize, de::DeserializeOwned},
+    serde::{Deserialize, Serialize, de::DeserializeOwned},
     std::{collections::BTreeMap, sync::Arc},
 };
 
@@ -39,8 +38,7 @@ enum Purpose<'a> {
     Describe(&'a mut Vec<(&'static str, Option<[Bytes; 2]>)>),
     Bind {
         binding: &'a mut Binding,
-        /// Whether the binding's rows replace those of the tables.
-        is_replacing: bool,
+        mode: Mode,
         active: usize,
         failure: Option<String>,
     },
@@ -53,7 +51,8 @@ impl fmt::Debug for Tables<'_> {
 }
 
 impl Tables<'_> {
-    /// Lists a table. Its rows are stored under `name`, which no later version may change or drop.
+    /// Lists a table. Its rows are stored under `name`, which only a [migration](crate::Migration)
+    /// may change or drop.
     ///
     /// A machine has at most 64 tables, and a name at most 64 bytes.
     pub fn add<K: Key, V: Serialize + DeserializeOwned + Send + 'static>(
@@ -70,10 +69,10 @@ impl Tables<'_> {
             }
             Purpose::Bind {
                 binding,
-                is_replacing,
+                mode,
                 active,
                 failure,
-            } => match binding.bind_table(name, table, *is_replacing) {
+            } => match binding.bind_table(name, table, *mode) {
                 Ok(is_active) => *active += usize::from(is_active),
                 Err(why) => *failure = Some(format!("in the table {name:?}, {why}")),
             },
@@ -103,12 +102,35 @@ pub(crate) fn describe<M: Machine>(machine: &mut M) -> Result<Vec<(String, [Byte
     Ok(described.into_iter().collect())
 }
 
+/// Whose rows a table has, if the program's table is not the binding's.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// The binding's, because the program's state has just been decoded or copied.
+    Replace,
+    /// The program's, which has put a table in the place of another.
+    Adopt,
+    /// The program's, unless that table is empty.
+    Migrate,
+}
+
+/// What migrations have done to the tables.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Generations {
+    /// The version of the last migration that has converted or removed a table.
+    since: BTreeMap<String, u32>,
+    /// For the tables that are being converted: the earlier `since`, and the next key.
+    converting: BTreeMap<String, (u32, Vec<u8>)>,
+}
+
 /// The active tables of one copy of a machine.
 pub(crate) struct Binding {
     shelf: Arc<Shelf>,
     /// The versions that have been active. The last one is.
     versions: Vec<Types>,
     tables: BTreeMap<String, Arc<Mutex<Contents>>>,
+    formats: BTreeMap<&'static str, Arc<dyn Erased>>,
+    pub(crate) generations: Generations,
+    pub(crate) converters: Converters,
     /// The tables that stand in for maps, because the active version lacks them.
     maps: BTreeMap<&'static str, (Arc<Mutex<Contents>>, CheckRows)>,
 }
@@ -121,46 +143,17 @@ fn check_rows<K: Key, V: Serialize + DeserializeOwned + Send + 'static>(
     name: &str,
     types: &Types,
 ) -> Result<(), String> {
+    let ages = Ages {
+        since: 0,
+        converted: None,
+    };
     // Types that do not match stop the member when it binds the table.
-    let Ok(Some(format)) = format::<K, V>(core::slice::from_ref(types), name) else {
+    let Ok(format @ Some(_)) = Format::new(core::slice::from_ref(types), name, &ages) else {
         return Ok(());
     };
-    let (contents, format) = (Arc::clone(contents), Arc::new(format));
-    let map = Table::<K, V> {
-        contents,
-        format: None,
-    };
-    let table = Table {
-        contents: Arc::default(),
-        format: Some(Arc::clone(&format)),
-    };
-    map.iter().try_for_each(|(key, value)| {
-        table.check_row(&key, &value).map_err(|why| {
-            let key = format.key.describe(&key);
-            format!("the row {key} does not fit the table {name:?}: {why}")
-        })
-    })
-}
-
-/// Returns the shapes of a table, or `None` if the last of `versions` lacks the table.
-fn format<K: Key, V: Serialize + DeserializeOwned + Send + 'static>(
-    versions: &[Types],
-    name: &str,
-) -> Result<Option<Format<K, V>>, String> {
-    let Some(active) = versions.last().and_then(|types| types.table(name)) else {
-        return Ok(None);
-    };
-    let mut values = Vec::new();
-    for types in versions {
-        if let Some(table) = types.table(name) {
-            let (keys, codec) = (Codec::<K>::new(&table.key), Codec::new(&table.value));
-            keys.check_reads().and_then(|()| keys.check_extends())?;
-            codec.check_reads().and_then(|()| codec.check_extends())?;
-            values.push((types.version(), codec));
-        }
-    }
-    let key = Codec::new(&active.key);
-    Ok(Some(Format { key, values }))
+    let (mut map, mut scratch) = (Table::<K, V>::new(), Table::new());
+    (map.contents, scratch.format) = (Arc::clone(contents), format);
+    (map.iter()).try_for_each(|(key, value)| Format::check_row(&scratch, name, &key, || value))
 }
 
 impl Binding {
@@ -171,6 +164,9 @@ impl Binding {
             shelf: Arc::clone(shelf),
             versions: versions.to_vec(),
             tables: tables.collect(),
+            formats: BTreeMap::new(),
+            generations: Generations::default(),
+            converters: Converters::default(),
             maps: BTreeMap::new(),
         }
     }
@@ -196,6 +192,51 @@ impl Binding {
         self.maps.clear();
     }
 
+    /// Like [`Self::activate`], for the first version after a migration.
+    pub(crate) fn migrate(&mut self, types: &Types, converters: &Converters) {
+        let Generations { since, converting } = &mut self.generations;
+        self.tables.retain(|name, _| {
+            let stays = types.table(name).is_some();
+            if !stays || converters.contains_key(name.as_str()) {
+                let earlier = since.insert(name.clone(), types.version()).unwrap_or(0);
+                converting.extend(stays.then(|| (name.clone(), (earlier, Vec::new()))));
+            }
+            stays
+        });
+        self.formats.clear();
+        self.converters = Arc::clone(converters);
+        self.activate(types);
+    }
+
+    /// Returns the number of tables that have rows from before a migration.
+    pub(crate) fn conversions(&self) -> usize {
+        self.generations.converting.len()
+    }
+
+    /// Fails if one of those rows cannot be converted.
+    pub(crate) fn check_conversions(&self, scope: Scope) -> Result<(), String> {
+        self.generations.converting.keys().try_for_each(|name| {
+            Arc::clone(&self.formats[name.as_str()]).check(&self.tables[name], name, scope)
+        })
+    }
+
+    /// Converts the next of those rows.
+    pub(crate) fn convert(&mut self, count: usize) {
+        let Some(mut first) = self.generations.converting.first_entry() else {
+            return;
+        };
+        let (name, (_, start)) = (first.key().as_str(), first.get());
+        match Arc::clone(&self.formats[name]).convert(&self.tables[name], start, count) {
+            Some(next) => first.get_mut().1 = next,
+            None => drop(first.remove()),
+        }
+    }
+
+    /// Returns the first rows of an active table from the encoded key `start` on.
+    pub(crate) fn export(&self, name: &str, start: &[u8]) -> Result<Exported, String> {
+        Arc::clone(&self.formats[name]).export(&self.tables[name], start)
+    }
+
     pub(crate) fn shelf(&self) -> &Shelf {
         &self.shelf
     }
@@ -208,7 +249,12 @@ impl Binding {
     pub(crate) fn copy(&self) -> Self {
         let mut rows = Named::new();
         self.each(|name, table| drop(rows.insert(name.to_owned(), table.clone())));
-        Self::new(&self.shelf, &self.versions, rows)
+        Self {
+            formats: self.formats.clone(),
+            generations: self.generations.clone(),
+            converters: Arc::clone(&self.converters),
+            ..Self::new(&self.shelf, &self.versions, rows)
+        }
     }
 
     pub(crate) fn each(&self, mut visit: impl FnMut(&str, &mut Rows)) {
@@ -238,16 +284,11 @@ impl Binding {
         result
     }
 
-    /// Connects the machine's tables, whose rows this binding has if `is_replacing`. Otherwise takes
-    /// over any table that the program has put in the place of another.
-    pub(crate) fn bind<M: Machine>(
-        &mut self,
-        machine: &mut M,
-        is_replacing: bool,
-    ) -> Result<(), Stopped> {
+    /// Connects the machine's tables.
+    pub(crate) fn bind<M: Machine>(&mut self, machine: &mut M, mode: Mode) -> Result<(), Stopped> {
         let mut tables = Tables(Purpose::Bind {
             binding: self,
-            is_replacing,
+            mode,
             active: 0,
             failure: None,
         });
@@ -279,13 +320,22 @@ impl Binding {
         &mut self,
         name: &'static str,
         table: &mut Table<K, V>,
-        is_replacing: bool,
+        mode: Mode,
     ) -> Result<bool, String> {
         let known = self.tables.get(name);
-        if !is_replacing && known.is_some_and(|known| Arc::ptr_eq(known, &table.contents)) {
+        let is_known = known.is_some_and(|known| Arc::ptr_eq(known, &table.contents));
+        if mode == Mode::Adopt && is_known {
             return Ok(true);
         }
-        let format = format(&self.versions, name)?.map(Arc::new);
+        let Generations { since, converting } = &self.generations;
+        let reader = self.converters.get(name).map(|reader| &**reader);
+        let ages = Ages {
+            since: since.get(name).copied().unwrap_or(0),
+            converted: converting.get(name).map(|(oldest, _)| (*oldest, reader)),
+        };
+        let format = Format::new(&self.versions, name, &ages)?;
+        let is_replacing =
+            mode == Mode::Replace || mode == Mode::Migrate && (is_known || table.is_empty());
         if let Some(known) = known.filter(|_| is_replacing) {
             (table.contents, table.format) = (Arc::clone(known), format);
         } else if format.is_some() || table.format.is_some() {
@@ -299,7 +349,9 @@ impl Binding {
             }
         }
         let contents = Arc::clone(&table.contents);
-        if table.format.is_some() {
+        if let Some(format) = &table.format {
+            self.formats
+                .insert(name, Arc::<Format<K, V>>::clone(format));
             self.tables.insert(name.to_owned(), contents);
         } else {
             self.maps.insert(name, (contents, check_rows::<K, V>));

@@ -5,12 +5,14 @@
 //! memtable ends a *generation*, and becomes a `layer` of immutable `piece`s, which `merge`s combine
 //! as the `plan` says. A `scan` reads all of these in `page`s, and skips the `gaps` of removed rows.
 //! `saved` is what a snapshot has of a table, and `guard` ends a call that cannot go on reading.
+//! Migrations and exports read a `whole` table, in the shapes of its `format`.
 //!
 //! Generations and merges depend only on the writes, and a piece is named by the hash of its rows.
 //! Members therefore tend to have the same pieces, which makes repairs and catching up cheap. No
 //! result depends on that. All I/O is behind the traits of `store`.
 
 mod binding;
+mod format;
 mod gaps;
 mod guard;
 mod key;
@@ -27,6 +29,7 @@ mod store;
 mod table;
 #[cfg(test)]
 mod tests;
+mod whole;
 
 pub use {
     binding::Tables,
@@ -36,11 +39,13 @@ pub use {
     table::{Range, RowTooLarge, Table},
 };
 pub(crate) use {
-    binding::{Binding, Named as NamedRows, TableType, describe},
+    binding::{Binding, Generations, Mode, Named as NamedRows, TableType, describe},
+    format::{Converters, RowReader},
     guard::{Interrupted, Lost, catch_loss, limit_reads},
     key::encode as encode_key,
     rows::Rows,
     saved::Saved,
     store::Shelf,
     table::UNLISTED,
+    whole::Scope,
 };

@@ -39,6 +39,8 @@ pub(super) struct Totals {
     written_bytes: u64,
     /// The latest purge is done once one layer has all generations before this one.
     purged_generations: u64,
+    /// The open generation when a migration was last tried.
+    pub(super) marked_generation: u64,
 }
 
 #[derive(Clone)]
@@ -146,6 +148,14 @@ impl Rows {
             let is_mostly_stale = totals.stale_bytes > totals.bytes;
             self.end_generation(is_mostly_stale);
         }
+    }
+
+    /// Moves the latest rows out of memory, because no more will follow.
+    pub(crate) fn close(&mut self) {
+        if self.open.bytes() > 0 {
+            self.end_generation(false);
+        }
+        self.open = Arc::default();
     }
 
     #[cold]

@@ -76,7 +76,7 @@ impl Store for Memory {
 /// the jobs of the previous one cannot mark it as lost.
 pub(crate) struct Shelf {
     pub(super) store: Arc<dyn Store>,
-    pub(super) generation_bytes: usize,
+    pub(crate) generation_bytes: usize,
     /// Why rows could not be read.
     loss: OnceLock<String>,
 }

@@ -7,11 +7,12 @@
 use {
     super::{
         AsKey, Key, KeyWriter, Rows,
+        format::Format,
         guard::count_read,
         key::{self, END, successor},
         rows::Reader,
     },
-    crate::{codec::Codec, planted},
+    crate::planted,
     bytes::BytesMut,
     core::{
         borrow::Borrow,
@@ -130,7 +131,7 @@ impl Contents {
 
 /// Returns a row's version, fingerprint and value.
 #[inline]
-fn split(row: &[u8]) -> (u32, u64, &[u8]) {
+pub(super) fn split(row: &[u8]) -> (u32, u64, &[u8]) {
     let parts = varint::decode(row).ok().and_then(|(version, len)| {
         let (fingerprint, value) = row[len..].split_first_chunk()?;
         Some((version, u64::from_le_bytes(*fingerprint), value))
@@ -141,13 +142,6 @@ fn split(row: &[u8]) -> (u32, u64, &[u8]) {
 #[inline]
 fn describe(row: &[u8]) -> (usize, u64) {
     (row.len(), split(row).1)
-}
-
-/// The shapes of an active table.
-pub(super) struct Format<K, V> {
-    pub(super) key: Codec<K>,
-    /// The versions that have had the table, the active one last.
-    pub(super) values: Vec<(u32, Codec<V>)>,
 }
 
 /// An ordered map in a machine's state that can be larger than memory.
@@ -213,14 +207,10 @@ impl<K: Key, V: Serialize + DeserializeOwned + Send + 'static> Table<K, V> {
     }
 
     #[inline]
-    fn decode(&self, row: &[u8]) -> V {
+    pub(super) fn decode(&self, row: &[u8]) -> V {
         let (version, _, value) = split(row);
         let decoded = match &self.format {
-            Some(format) => {
-                let found = format.values.iter().rfind(|(known, _)| *known == version);
-                let (_, codec) = found.expect("a row's version has had the table");
-                codec.decode(value)
-            }
+            Some(format) => format.decode(version, value),
             None => V::decode_from(None, value).map_err(|why| why.to_string()),
         };
         decoded.unwrap_or_else(|why| panic!("a table's row cannot be decoded: {why}"))
@@ -262,6 +252,15 @@ impl<K: Key, V: Serialize + DeserializeOwned + Send + 'static> Table<K, V> {
         let contents = &mut *self.contents.lock();
         contents.key.set(key);
         self.encode(contents, key, value)
+    }
+
+    /// Writes a key's `row` again, in the active version.
+    pub(super) fn replace(&self, key: &K, row: &[u8]) {
+        let (value, contents) = (self.decode(row), &mut *self.contents.lock());
+        contents.key.set(key);
+        let encoded = self.encode(contents, key, &value);
+        encoded.expect("the activation has checked the row");
+        contents.write(Some(describe(row)), true);
     }
 
     /// Returns a copy of the key's value.

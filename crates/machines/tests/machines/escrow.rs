@@ -13,10 +13,10 @@ use {
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Pay {
-    from: String,
-    to: String,
-    amount: i64,
-    delay: Duration,
+    pub(crate) from: String,
+    pub(crate) to: String,
+    pub(crate) amount: i64,
+    pub(crate) delay: Duration,
 }
 
 fn account(random: &mut Random) -> String {

@@ -8,7 +8,7 @@ use {
         tables,
         till::{self, Broken, at, submit},
     },
-    mosaik_machines::{Entry, Link, Origin, Place, Replica, Shard},
+    mosaik_machines::{Entry, Link, Origin, Place, Replica, Retention, Shard, Step},
     mosaik_primitives::Digest,
     std::collections::BTreeMap,
 };
@@ -31,7 +31,7 @@ const PINNED: [(&str, u64); 11] = [
 const OF_SHARDS: [(&str, u64); 3] = [
     ("exchange", 0x216e_95ff_d12a_bda9),
     ("found shard", 0x684e_0a8e_f0a3_0c58),
-    ("snapshot", 0xf72d_9b0b_af7e_4513),
+    ("snapshot", 0x60a1_7417_4da8_6e30),
 ];
 
 const OF_TIMERS_AND_PANICS: [(&str, u64); 7] = [
@@ -40,15 +40,25 @@ const OF_TIMERS_AND_PANICS: [(&str, u64); 7] = [
     ("published", 0x83b0_d06c_52de_60ab),
     ("resume", 0x5f94_487a_d43b_fde4),
     ("skip", 0x10b6_7a82_9c6e_fb46),
-    ("snapshot", 0x3a36_a883_ecaf_de06),
+    ("snapshot", 0x7b17_25b8_39c4_de14),
     ("tick", 0xd3df_a174_ceb0_37c5),
 ];
 
 const OF_TABLES: [(&str, u64); 4] = [
     ("found", 0x90b7_b03a_d8c0_a7f4),
     ("purge", 0xad1b_d5a5_d8f6_de1d),
-    ("snapshot", 0x1142_f394_317c_0eec),
+    ("snapshot", 0x5968_0f1d_4c9c_6399),
     ("vote", 0xccf6_45ad_099d_8c1e),
+];
+
+const OF_HISTORY: [(&str, u64); 7] = [
+    ("convert", 0xe14b_022a_9e27_33a6),
+    ("forget", 0xefd6_da84_d8f0_9a1b),
+    ("migrate", 0x995f_bd75_437f_99e9),
+    ("replay", 0xe40d_5bb8_bb4a_91e3),
+    ("retain", 0xd2a0_b45f_6563_2cb2),
+    ("snapshot", 0xa38b_1fca_007d_275b),
+    ("steps", 0x9ed5_2688_ffb2_7132),
 ];
 
 const fn kind(entry: &Entry) -> &'static str {
@@ -74,6 +84,12 @@ const fn kind(entry: &Entry) -> &'static str {
         Entry::Panicked { .. } => "panicked",
         Entry::Skip { .. } => "skip",
         Entry::Purge => "purge",
+        Entry::Retain(_) => "retain",
+        Entry::Forget => "forget",
+        Entry::Replay { .. } => "replay",
+        Entry::Try { .. } => "try",
+        Entry::Migrate { .. } => "migrate",
+        Entry::Convert(_) => "convert",
     }
 }
 
@@ -147,6 +163,45 @@ fn the_types_digests_and_snapshots_of_tables_keep_their_formats() {
     assert_eq!(types, 0x6483_795b_8d52_7867);
     let found = BTreeMap::from([("snapshot", group.save(0))]);
     assert_pinned(found, &group, &OF_TABLES);
+}
+
+#[test]
+fn the_history_and_its_entries_keep_their_formats() {
+    let retention = Retention {
+        age_ms: 1 << 20,
+        bytes: 1 << 20,
+    };
+    let mut group = crate::history::recording::<Broken>(retention);
+    group.append(Entry::Forget);
+    submit(&mut group, 10, &[at(0, 0, till::Command::Add(1))]);
+    group.settle();
+    let steps = group.replica(0).steps(0, usize::MAX).unwrap();
+    let found = BTreeMap::from([
+        ("snapshot", group.save(0)),
+        ("steps", Step::encode_all(&steps)),
+    ]);
+    let (era, roll, version, voters, tried) = (1, 2, 3, group.voters(), 4);
+    let migrate = Entry::Migrate {
+        era,
+        roll,
+        version,
+        voters,
+        tried,
+    };
+    let place = Place {
+        term: 1,
+        time_ms: 0,
+    };
+    let unapplied = [
+        migrate,
+        Entry::Convert(5),
+        Entry::Replay {
+            steps,
+            is_last: true,
+        },
+    ];
+    group.log.extend(unapplied.map(|entry| (entry, place)));
+    assert_pinned(found, &group, &OF_HISTORY);
 }
 
 /// The fixtures have the first two histories above as 0.8.0 wrote them: a log, and a snapshot from its middle.

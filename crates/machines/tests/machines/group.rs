@@ -9,7 +9,7 @@ use {
     core::time::Duration,
     mosaik_machines::{
         Batch, Build, Codec, Encoded, Entry, Error, Machine, Order, Origin, Place, Refused,
-        Replica, Reply, Shard, Status, Stopped, Timers, Types, View,
+        Replica, Reply, Retention, Shard, Status, Stopped, Timers, Types, View,
     },
     mosaik_primitives::{Datum, Digest},
     mosaik_state::topics::Turn,
@@ -62,6 +62,7 @@ pub(crate) struct Group {
     pub(crate) shard: Shard,
     pub(crate) lineage: Option<Digest>,
     pub(crate) has_tasks: bool,
+    pub(crate) retention: Option<Retention>,
     /// The members to which the leader has no connection.
     pub(crate) unreachable: Vec<usize>,
     /// A member, and by how much its clock is ahead.
@@ -87,6 +88,7 @@ impl Group {
             shard: Shard::default(),
             lineage: None,
             has_tasks: false,
+            retention: None,
             unreachable: Vec::new(),
             wrong_clock: (0, 0),
             unwanted: Vec::new(),
@@ -262,6 +264,7 @@ impl Group {
             has_tasks: self.has_tasks,
             has_topic: self.has_topic,
             may_found: true,
+            retention: self.retention,
         };
         let Member {
             replica, timers, ..

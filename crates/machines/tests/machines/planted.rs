@@ -2,9 +2,9 @@
 
 use {
     crate::{
-        chain::MISTAKE, clients as c, digests as d, escrow, outputs as o, panics as p, plain,
-        seeded::whole_life, shapes as s, shards as h, tables as b, timers as t, twins,
-        versions as v,
+        chain::MISTAKE, clients as c, digests as d, escrow, migrations as m, outputs as o,
+        panics as p, plain, restores as r, seeded::whole_life, shapes as s, shards as h,
+        tables as b, timers as t, twins, versions as v,
     },
     mosaik_machines::simulation::Promise,
     mosaik_state::collections::planted::PLANTED,
@@ -18,6 +18,7 @@ const SCENARIOS: &[(&str, fn())] = &[
     ("answers-while-absent", p::a_skip_does_not_wait_for_an_absent_member_which_answers_nobody),
     ("confirms-any-history", h::a_confirmation_from_another_history_removes_no_message),
     ("counts-outputs", o::a_reader_gets_a_gap_when_the_group_is_restored_and_the_topic_is_not),
+    ("cuts-by-time", r::a_restore_to_any_moment_has_that_state_and_loses_no_money_message_or_output),
     ("decodes-by-position", v::a_new_variant_at_the_top_does_not_change_stored_commands),
     ("delivers-again", h::a_shard_that_goes_back_stops_its_pairs_and_no_message_is_applied_twice),
     ("delivers-early", h::a_message_waits_for_its_version_and_is_converted_to_a_later_one),
@@ -81,7 +82,9 @@ const SCENARIOS: &[(&str, fn())] = &[
     ("trusts-old-statements", v::a_silent_voter_may_have_gone_back_to_the_old_build),
     ("trusts-one-clock", t::one_fast_clock_runs_no_timer_early),
     ("trusts-own-decoding", plain::a_later_build_reads_every_accepted_command_as_the_same_value),
+    ("trusts-restored-topics", r::a_restore_to_any_moment_has_that_state_and_loses_no_money_message_or_output),
     ("trusts-snapshots", v::a_member_stops_at_a_snapshot_whose_values_it_would_lose),
+    ("trusts-the-trial", m::a_migration_that_fails_is_refused_before_and_after_its_trial),
     ("trusts-unknown-sessions", c::a_forgotten_sessions_batch_does_not_run_again),
 ];
 
@@ -128,7 +131,7 @@ fn the_simulations_oracle_notices_planted_faults() {
         ("drops-unstored-outputs", Promise::Outputs),
     ] {
         PLANTED.set(fault);
-        let failure = whole_life().run_seeds(0..30).expect_err(fault);
+        let failure = whole_life().run_seeds(0..60).expect_err(fault);
         println!("{fault}: {failure}");
         assert_eq!(failure.promise, promise);
     }

@@ -4,7 +4,7 @@ use {
     super::Error,
     core::{ops::RangeInclusive, time::Duration},
     mosaik_groups::ConsensusConfig,
-    mosaik_machines::MAX_SHARDS,
+    mosaik_machines::{MAX_SHARDS, Retention},
     mosaik_node::Network,
     mosaik_peers::{
         credentials::Services,
@@ -16,6 +16,8 @@ use {
 
 const ELECTION_TIMEOUTS: RangeInclusive<Duration> =
     Duration::from_millis(50)..=Duration::from_mins(1);
+const HISTORY_AGE: Duration = Duration::from_hours(7 * 24);
+const HISTORY_BYTES: u64 = 1 << 30;
 
 /// The settings of a machine. Each can change at a restart, except the number of shards.
 #[derive(Clone, Default)]
@@ -29,9 +31,11 @@ pub struct Config {
     /// The index of a shard, and the position of its command that an operator wants skipped.
     pub(super) skipped: Vec<(u32, u64)>,
     shards: Option<u32>,
+    history_age: Option<Duration>,
+    history_bytes: Option<u64>,
 }
 
-impl_debug! { Config { validators: .validators.len(), election_timeout, overruled, skipped, shards } }
+impl_debug! { Config { validators: .validators.len(), election_timeout, overruled, skipped, shards, history_age, history_bytes } }
 
 impl Config {
     /// Requires a ticket of the machine's clients and members. A client with this rule also checks
@@ -91,6 +95,30 @@ impl Config {
     pub const fn with_shards(mut self, count: u32) -> Self {
         self.shards = Some(count);
         self
+    }
+
+    /// Sets for how long servers keep the [history](super::Client::history). Default: 7 days.
+    ///
+    /// The settings of a shard's leader apply, so give all servers the same ones.
+    pub const fn with_history_age(mut self, age: Duration) -> Self {
+        self.history_age = Some(age);
+        self
+    }
+
+    /// Sets the size of the history, of which each shard gets an equal part. The oldest commands
+    /// make room for new ones. With 0, the machine has no history, and a restore reaches only its
+    /// backups. Default: 1 GiB.
+    pub const fn with_history_bytes(mut self, bytes: u64) -> Self {
+        self.history_bytes = Some(bytes);
+        self
+    }
+
+    pub(super) fn retention(&self, shards: u32) -> Retention {
+        let age_ms = self.history_age.unwrap_or(HISTORY_AGE).as_millis();
+        Retention {
+            age_ms: u64::try_from(age_ms).unwrap_or(u64::MAX),
+            bytes: (self.history_bytes.unwrap_or(HISTORY_BYTES)).div_ceil(shards.into()),
+        }
     }
 
     #[doc(hidden)]

@@ -59,6 +59,10 @@ fn settle(replica: &mut Replica) -> Vec<Bytes> {
         voters: vec![Digest::zero()],
         has_topic: true,
         may_found: true,
+        retention: Some(mosaik_machines::Retention {
+            age_ms: 1_000,
+            bytes: 1 << 20,
+        }),
         ..View::default()
     };
     let mut log = Vec::new();
@@ -114,7 +118,7 @@ fn serve(replica: &mut Replica, bytes: &Bytes) -> Option<Bytes> {
 }
 
 /// Returns whether each decoder has accepted `bytes`.
-pub(crate) fn decode(bytes: &[u8]) -> [bool; 8] {
+pub(crate) fn decode(bytes: &[u8]) -> [bool; 10] {
     let text = String::from_utf8_lossy(bytes);
     let (mut replica, _) = founded();
     let is_command = serve(&mut replica, &Bytes::copy_from_slice(bytes)).is_some();
@@ -130,6 +134,8 @@ pub(crate) fn decode(bytes: &[u8]) -> [bool; 8] {
         Message::<wire::Response>::decode(bytes).is_ok(),
         Link::parse(&text).is_some(),
         text.parse::<Position>().is_ok(),
+        text.parse::<mosaik_machines::Cursor>().is_ok(),
+        mosaik_machines::Step::decode_all(bytes).is_some(),
         RowPage::parse(bytes.to_vec()).is_some_and(|page| page.records().count() > 0),
     ]
 }
@@ -155,6 +161,8 @@ fn changed_messages_entries_and_snapshots_cause_no_panic() {
     samples.extend([
         rows.into_bytes().into(),
         snapshot.into(),
+        mosaik_machines::Step::encode_all(&replica.steps(0, 1).unwrap()).into(),
+        "9c1f03b7d2e84a60-17-1799000000000".into(),
         page.outputs[0].link.to_string().into(),
         command.clone(),
     ]);
@@ -176,7 +184,7 @@ fn changed_messages_entries_and_snapshots_cause_no_panic() {
     };
     samples.extend([Message(call).encode(), Message(response).encode()].map(Result::unwrap));
 
-    let mut accepted = [0; 8];
+    let mut accepted = [0; 10];
     for seed in 0..if testkit::all_variations() {
         200_000
     } else {

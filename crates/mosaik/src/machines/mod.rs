@@ -6,6 +6,7 @@
 //! [`Machine::VERSION`], replaces the members one by one, and [activates](Client::activate) its
 //! rules. A machine can run as several [shards](Config::with_shards), which [call](Context::call)
 //! each other, and it can set [timers](Context::at). State that outgrows memory goes into [`Table`]s.
+//! Servers keep a [`History`] of the commands, and a [`Migration`] can change any type.
 //!
 //! ```
 //! use mosaik::machines::{Context, Machine};
@@ -57,16 +58,28 @@ mod wire;
 #[cfg(feature = "simulation")]
 pub use mosaik_machines::simulation;
 pub use {
-    client::{Client, ClientOf, Execute, Outputs},
+    client::{Client, ClientOf, Execute, Export, History, Outputs, Recorded},
     config::Config,
     declaration::Declaration,
     member::Member,
     mosaik_machines::{
-        AsKey, Context, Error, InvalidPosition, Key, KeyReader, KeyWriter, MAX_OUTPUT_BYTES,
-        Machine, OutputTooLarge, Position, Range, RowTooLarge, Skipped, Stopped, Table, Tables,
-        Term, Types,
+        AsKey, Cause, Context, Cursor, Error, InvalidPosition, Key, KeyReader, KeyWriter,
+        MAX_OUTPUT_BYTES, Machine, Migration, OutputTooLarge, Position, Range, RowTooLarge, Since,
+        Skipped, Stopped, Table, Tables, Term, Types,
     },
 };
+
+/// For the tool's backups and restores, and no part of the public API.
+#[doc(hidden)]
+pub mod archive {
+    pub use {
+        super::member::{
+            history::Source,
+            stored::{Loaded, Stored, StoredShard},
+        },
+        mosaik_machines::{Build, Head, Shard, Step, cut},
+    };
+}
 
 /// The largest encoded size of a command or a query.
 pub const MAX_COMMAND_BYTES: usize = mosaik_machines::MAX_COMMAND_BYTES;

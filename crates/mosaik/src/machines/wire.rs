@@ -5,7 +5,10 @@ use {
     super::{Error, Types},
     bytes::Bytes,
     mosaik_groups::naming::MACHINE_PREFIX,
-    mosaik_machines::{Encoded, Link, MAX_COMMAND_BYTES, Order, Page, Pair, Pending, Shard},
+    mosaik_machines::{
+        Encoded, HistoryPage, Link, MAX_COMMAND_BYTES, Order, Page, Pair, Part, PartName, Pending,
+        Shard, Since,
+    },
     mosaik_peers::util::FunctionId,
     mosaik_primitives::Digest,
     mosaik_state::{
@@ -82,6 +85,20 @@ pub(super) enum Request {
     Resume,
     /// From another member, for the rows of the tables' file with this id.
     File(u128),
+    History(Reading),
+    /// Drops the history so far.
+    ForgetHistory,
+    /// Asks for a part of the copy with this number, or else for the first part of a new copy.
+    Export(Option<(u64, PartName)>),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Reading {
+    pub(super) since: Since,
+    /// Only this service's commands are wanted.
+    pub(super) sender: Option<String>,
+    /// Whether the member waits briefly if there is no new entry.
+    pub(super) waits: bool,
 }
 
 /// Asks a shard for its side of a pair, and for its messages.
@@ -105,12 +122,14 @@ impl Request {
             | Self::Query(_)
             | Self::Unsent(..)
             | Self::RouteCommands(_)
-            | Self::RouteQuery(_) => Class::Read,
-            Self::Outputs(_) | Self::Pair(_) => Class::Poll,
+            | Self::RouteQuery(_)
+            | Self::Export(_) => Class::Read,
+            Self::History(_) | Self::Outputs(_) | Self::Pair(_) => Class::Poll,
             Self::Execute(..)
             | Self::PrepareActivation(_)
             | Self::Activate(_)
             | Self::AcceptLoss
+            | Self::ForgetHistory
             | Self::Resume => Class::Write,
         }
     }
@@ -124,17 +143,19 @@ impl Request {
 
     pub(super) const fn need(&self) -> Need {
         match self {
-            Self::Hello
-            | Self::Version
-            | Self::Query(_)
+            Self::Hello | Self::Version => Need::Reach,
+            Self::History(_) | Self::Export(_) => Need::Audit,
+            Self::Query(_)
             | Self::Outputs(_)
             | Self::Pair(_)
             | Self::File(_)
             | Self::RouteQuery(_) => Need::Read,
             Self::Execute(..) | Self::Unsent(..) | Self::RouteCommands(_) => Need::Write,
-            Self::PrepareActivation(_) | Self::Activate(_) | Self::AcceptLoss | Self::Resume => {
-                Need::Manage
-            }
+            Self::PrepareActivation(_)
+            | Self::Activate(_)
+            | Self::AcceptLoss
+            | Self::Resume
+            | Self::ForgetHistory => Need::Manage,
         }
     }
 }
@@ -181,6 +202,10 @@ pub(super) enum Answer {
     Prepared,
     /// `None` if the member has no intact file with that id.
     File(Option<Bytes>),
+    /// Has the versions in which the commands are encoded.
+    History(HistoryPage, Vec<Types>),
+    /// Has the number of the copy.
+    Part(u64, Part),
 }
 
 pub(super) fn unexpected() -> Refusal {

@@ -180,6 +180,33 @@ async fn a_purge_erases_a_removed_row_from_every_file_and_keeps_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_command_stays_in_the_history_until_that_is_forgotten_or_dropped() {
+    let (site, server, client) = one_server().await;
+    let member = open(&server.node);
+    // With the padding, the history has a file.
+    let write = async || {
+        execute(&member, Command::Pad(PRIVATE.to_owned())).await;
+        for _ in 0..20 {
+            execute(&member, Command::Pad("-".repeat(512 << 10))).await;
+        }
+        until("a file has the command", || has_traces(&site, "a/tables")).await;
+    };
+    write().await;
+    let erasure = succeeds("a purge", Cluster::new(&client).purge()).await;
+    assert_eq!(erasure.histories, [NAME]);
+    let first = member.history().next().await.unwrap().unwrap();
+    assert!(matches!(first.command, Command::Pad(text) if text == PRIVATE));
+    member.forget_history().await.unwrap();
+    purge(&client).await;
+    assert!(!has_traces(&site, "a"));
+
+    write().await;
+    close(member, &server).await;
+    succeeds("a drop", Cluster::new(&client).drop(NAME)).await;
+    assert!(!has_traces(&site, "a"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_drop_erases_all_files_of_a_machines_tables() {
     let (site, server, client) = one_server().await;
     let member = open(&server.node);

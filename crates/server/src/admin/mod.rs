@@ -272,7 +272,18 @@ impl Cluster {
     /// Removes the values that were deleted, overwritten or have expired from the servers' files.
     #[mosaik_macros::precompiled]
     pub async fn purge(&self) -> Result<Erasure, Error> {
-        self.erase(Request::Purge).await
+        let mut erasure = self.erase(Request::Purge).await?;
+        let machines = self
+            .list(Selection::all().with_kind(MachineDescription::KIND))
+            .await?;
+        erasure.histories = machines
+            .objects
+            .into_iter()
+            .map(|shard| shard.name)
+            .collect();
+        erasure.histories.sort_unstable();
+        erasure.histories.dedup();
+        Ok(erasure)
     }
 
     async fn erase(&self, request: Request) -> Result<Erasure, Error> {

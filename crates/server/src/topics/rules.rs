@@ -80,7 +80,7 @@ impl TopicServer {
                         _ => to_publish,
                     })
             }
-            Need::Manage | Need::Fill | Need::Administer => {
+            Need::Manage | Need::Fill | Need::Administer | Need::Reach | Need::Audit => {
                 self.check_tickets(&(&rules.publishers | &rules.readers), client)
                     .await
             }

@@ -39,6 +39,8 @@ pub enum Right {
     Work,
     /// All other rights, and to configure, reset, migrate, import and drop.
     Manage,
+    /// To read a machine's history, and to export its state.
+    Audit,
 }
 
 impl fmt::Display for Right {
@@ -48,6 +50,7 @@ impl fmt::Display for Right {
             Self::Write => "write",
             Self::Work => "work",
             Self::Manage => "manage",
+            Self::Audit => "audit",
         })
     }
 }

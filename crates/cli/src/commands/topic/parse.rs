@@ -8,7 +8,7 @@ use {
     std::time::SystemTime,
 };
 
-pub(super) fn start(text: &str) -> Result<Start, &'static str> {
+pub(crate) fn start(text: &str) -> Result<Start, &'static str> {
     let given = text.trim();
     let text = given.to_ascii_lowercase();
     let ago = || {
@@ -23,6 +23,15 @@ pub(super) fn start(text: &str) -> Result<Start, &'static str> {
         (_, Ok(offset)) => Ok(Start::Offset(offset)),
         _ => parse_instant(given).or_else(ago).map(Start::Time)
             .ok_or("expected first, now, an offset, an age such as 2h, or a time such as 2026-01-31T08:00:00Z"),
+    }
+}
+
+pub(crate) fn moment(text: &str) -> Result<SystemTime, &'static str> {
+    match start(text) {
+        Ok(Start::Time(time)) => Ok(time),
+        _ => Err(
+            "expected an age such as 10m, or a time with its zone, such as 2026-01-31T14:02:00Z",
+        ),
     }
 }
 

@@ -2,16 +2,26 @@
 //!
 //! `connection` chooses a member and sends the requests that are harmless to repeat. `commands`
 //! sends batches of commands, `routing` finds their shards, and `outputs` has the reader. `operating`
-//! has an operator's requests, which go to all shards.
+//! has an operator's requests, which go to all shards. `history` and `export` read the past and the
+//! whole state.
 
 mod commands;
 mod connection;
+mod export;
+mod history;
 mod operating;
 mod outputs;
 mod routing;
 
-pub(super) use connection::{Connection, timeouts};
-pub use outputs::Outputs;
+pub(super) use {
+    connection::{Connection, timeouts},
+    export::Lines,
+};
+pub use {
+    export::Export,
+    history::{History, Recorded},
+    outputs::Outputs,
+};
 
 use {
     super::{
@@ -142,6 +152,32 @@ impl<C, O, Q, A> Client<C, O, Q, A> {
         }
     }
 
+    /// Returns a client of the same machine or shard for dynamic values.
+    fn dynamic(&self) -> Client {
+        Client {
+            connection: Arc::clone(&self.connection),
+            queue: self.queue.clone(),
+            timeout: self.timeout,
+            shards: Arc::clone(&self.shards),
+            keys: None,
+            types: PhantomData,
+        }
+    }
+
+    /// Returns a reader of the state and the tables of all shards, or of this client's shard.
+    pub fn export(&self) -> Export {
+        Export::new(self.dynamic())
+    }
+
+    /// Drops the history so far. The servers' files have the commands until the next
+    /// [purge](crate::keepers::Cluster::purge). With credentials, this needs the right `manage`.
+    pub async fn forget_history(&self) -> Result<(), Error> {
+        let shards = self.connections().await?;
+        operating::count(&shards, Request::ForgetHistory, self.timeout)
+            .await
+            .map(drop)
+    }
+
     /// Returns the machine's name.
     pub fn name(&self) -> &str {
         &self.connection.name
@@ -197,7 +233,8 @@ impl<C, O, Q, A> Client<C, O, Q, A> {
     /// # Errors
     /// Fails with [`Error::VotersLackVersion`] at the timeout, or up to 2 s later. Nothing has
     /// changed then, and nothing is activated later. If a voter fails while the shards are being
-    /// activated, the error is [`Error::PartlyActivated`].
+    /// activated, the error is [`Error::PartlyActivated`]. The timeout does not limit the trial of a
+    /// [migration](Machine::migration), whose failure is an [`Error::Invalid`].
     pub async fn activate(&self, version: u32) -> Result<(), Error> {
         operating::activate(&self.connections().await?, version, self.timeout).await
     }
@@ -228,6 +265,11 @@ impl<C, O, Q, A> Client<C, O, Q, A> {
 }
 
 impl<C: Datum, O: Datum, Q: Datum, A: Datum> Client<C, O, Q, A> {
+    /// Returns a reader of the commands that all shards have applied, or this client's shard.
+    pub fn history(&self) -> History<C, O> {
+        History::new(self.dynamic())
+    }
+
     /// Prepares a command. Awaiting the result gives the command's outcome, once a majority of the
     /// voters has stored it.
     pub fn execute(&self, command: C) -> Execute<O> {

@@ -39,7 +39,7 @@ async fn until_confirmed(
     request: &Request,
     timeout: Duration,
 ) -> Result<Answer, Error> {
-    let (deadline, mut lacking) = (Instant::now() + timeout, None);
+    let (mut deadline, mut lacking) = (Instant::now() + timeout, None);
     let repeat = match request {
         Request::PrepareActivation(_) => Repeat::Freely,
         _ => Repeat::Idempotently,
@@ -49,6 +49,8 @@ async fn until_confirmed(
         let request = Box::new(|_: &Types| Ok(request.clone()));
         match shard.request(timeouts, repeat, request).await {
             Ok((_, answer)) => return Ok(answer),
+            // A trial reads every row, which the timeout does not limit.
+            Err(Error::Trying) => deadline = Instant::now() + timeout,
             Err(why @ Error::VotersLackVersion { .. }) if Instant::now() < deadline => {
                 lacking = Some(why);
             }

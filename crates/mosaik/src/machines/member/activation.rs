@@ -18,7 +18,7 @@ const INTERVAL: Duration = Duration::from_millis(20);
 
 impl Host {
     /// Calls the roll, and returns the entry that activates `version` once all voters have confirmed
-    /// it. Returns `None` if the version is active.
+    /// it, and any migration has passed its trial. Returns `None` if the version is active.
     pub(super) async fn prepare_activation(&self, version: u32) -> Result<Option<Entry>, Error> {
         let deadline = Instant::now() + POLL;
         let Ok(Reply::Roll(roll)) = self.propose(&Entry::RollCall).await else {
@@ -31,9 +31,18 @@ impl Host {
                 voters: self.voters(),
             };
             match self.ask(question, Consistency::Weak).await {
+                Ok(ReplicaAnswer::Activation(Some(trial @ Entry::Try { .. }))) => {
+                    // A trial changes nothing, even if it is not confirmed.
+                    let proposed = self.propose(&trial).await;
+                    proposed.map_err(|why| Error::Unavailable(why.to_string()))?;
+                    if Instant::now() >= deadline {
+                        return Err(Error::Trying);
+                    }
+                }
                 Ok(ReplicaAnswer::Activation(entry)) => return Ok(entry),
                 Ok(_) => unreachable!("the question is for an activation"),
-                Err(Error::VotersLackVersion { .. }) if Instant::now() < deadline => {}
+                Err(Error::VotersLackVersion { .. } | Error::Trying)
+                    if Instant::now() < deadline => {}
                 Err(why) => return Err(why),
             }
             sleep(INTERVAL).await;

@@ -19,8 +19,8 @@ use {
         ApplyContext, Halted, LeadershipPreference, LogReplaySync, StateMachine, panic_text,
     },
     mosaik_machines::{
-        Encoded, Entry, Frozen, Link, NamedPage, Page, Pending, Place, Replica, Reply, Status,
-        Timers, View,
+        Encoded, Entry, Export, Frozen, HistoryPage, Link, NamedPage, Page, Pending, Place,
+        Replica, Reply, Since, Status, Step, Timers, View,
     },
     mosaik_peers::util::spawn_blocking,
     mosaik_primitives::{Datum, Digest, UniqueId},
@@ -46,6 +46,11 @@ pub(super) enum ReplicaQuery {
     /// Asks for the messages to a shard, after the one that it has received.
     Pending(u32, Link),
     Duties(View, Timers),
+    /// Asks for the commands of one service, or of all.
+    History(Since, Option<String>),
+    /// Asks for about this many bytes of the entries from an index on.
+    Steps(u64, usize),
+    Export,
     Activation {
         version: u32,
         roll: u64,
@@ -66,6 +71,9 @@ pub(super) enum ReplicaAnswer {
     Pending(Pending),
     Duties(Vec<Entry>, Timers),
     Activation(Option<Entry>),
+    History(HistoryPage),
+    Steps(Vec<Step>),
+    Export(Arc<Export>),
 }
 
 /// A query or result of the group, which never leaves the process.
@@ -293,6 +301,13 @@ impl StateMachine for Adapter {
                 }
                 Ok(ReplicaAnswer::Nothing)
             }
+            ReplicaQuery::History(since, sender) => replica
+                .history(since, sender.as_deref())
+                .map(ReplicaAnswer::History),
+            ReplicaQuery::Steps(first, bytes) => {
+                replica.steps(first, bytes).map(ReplicaAnswer::Steps)
+            }
+            ReplicaQuery::Export => replica.export().map(Arc::new).map(ReplicaAnswer::Export),
             ReplicaQuery::Outputs(count) => replica.outputs(count).map(ReplicaAnswer::Page),
             ReplicaQuery::NamedOutputs(name, after) => replica
                 .named_outputs(name, after)

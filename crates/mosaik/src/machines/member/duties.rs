@@ -75,6 +75,7 @@ pub(super) async fn propose(host: Host, first: Host, keeper: Option<Weak<Keeper>
             lineage,
             has_tasks: *has_tasks.borrow_and_update(),
             has_topic,
+            retention: host.retention(),
             may_found: host.shard.index == 0
                 || first.status.borrow().serving().is_ok()
                 || is_first_elsewhere(),

@@ -12,7 +12,7 @@ use {
     core::sync::atomic::AtomicU64,
     futures::FutureExt,
     mosaik_groups::{CommandError, Consistency, Group, QueryError},
-    mosaik_machines::{Boxed, Encoded, Entry, Page, Reply, Shard, Status},
+    mosaik_machines::{Boxed, Encoded, Entry, Page, Reply, Retention, Shard, Status},
     mosaik_peers::util::{
         inspection::{node, report::Problem},
         report, spawn_detached,
@@ -40,6 +40,8 @@ pub(super) struct Host {
     pub(super) penalty: Penalty,
     pub(super) load: Arc<Load>,
     pub(super) files: Arc<Files>,
+    /// The shard's part of what the settings keep.
+    pub(super) history: Retention,
 }
 
 impl Host {
@@ -67,6 +69,11 @@ impl Host {
     pub(super) fn restorable_lineage(&self) -> Option<Digest> {
         self.is_on_server
             .then(|| self.lineage().unwrap_or(Digest::zero()))
+    }
+
+    /// Returns how much history this member keeps. That needs files, and a group that never merges.
+    pub(super) fn retention(&self) -> Option<Retention> {
+        (self.is_on_server && self.files.folder().is_some()).then_some(self.history)
     }
 
     pub(super) fn voters(&self) -> Vec<Digest> {

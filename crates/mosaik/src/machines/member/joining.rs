@@ -139,6 +139,7 @@ impl Joining<'_> {
             marker,
             load,
             files,
+            history: config.retention(shard.count),
             is_on_server: keeper.is_some(),
             has_tasks: watch::Sender::new(false),
             penalty,

@@ -10,15 +10,19 @@
 //! `predecessor` is the plain state machine that a group had before it became a machine.
 //! `health` reports a shard's problems, and `load` its size and its times. `files` is where
 //! a shard's tables keep their pieces, and `upkeep` fetches, checks and removes those.
+//! `history` and `copies` answer the readers of the history and of exports. `stored` reads the machines
+//! of a node that does not run.
 
 mod activation;
 mod adapter;
+mod copies;
 mod duties;
 mod exchange;
 mod export;
 mod feed;
 mod files;
 mod health;
+pub(super) mod history;
 mod host;
 mod joining;
 mod leading;
@@ -28,6 +32,7 @@ mod penalty;
 mod predecessor;
 mod running;
 pub(super) mod service;
+pub(super) mod stored;
 mod unsent;
 mod unstored;
 mod upkeep;
@@ -190,6 +195,12 @@ impl<M: Machine> Member<M> {
             };
             self.running.lead_for_program(host, Box::new(start));
         }
+    }
+
+    /// Returns the histories of all shards, for the server's backups.
+    #[doc(hidden)]
+    pub fn sources(&self) -> Vec<history::Source> {
+        self.hosts().iter().cloned().map(history::Source).collect()
     }
 
     fn hosts(&self) -> &[Host] {

@@ -2,6 +2,7 @@
 
 use {
     super::{
+        copies::Copies,
         duties,
         exchange::{self, Exchange},
         export,
@@ -102,6 +103,7 @@ impl Running {
         let service = Arc::new(Service {
             machine: Arc::clone(&machine),
             unsent: Unsent::new(discovery),
+            copies: Copies::default(),
             hosts: Arc::clone(&hosts),
             build: build.clone(),
             discovery: discovery.clone(),

@@ -1,7 +1,7 @@
 //! [`Service`]: admits and answers the requests of a machine's clients.
 
 use {
-    super::{adapter::ReplicaQuery, host::Host, unsent::Unsent},
+    super::{adapter::ReplicaQuery, copies::Copies, host::Host, unsent::Unsent},
     crate::machines::{
         Error, Types,
         client::Connection,
@@ -49,6 +49,7 @@ pub(in crate::machines) struct Service {
     /// Reaches the shards that this node does not hold.
     pub(super) machine: Arc<Connection>,
     pub(super) unsent: Unsent,
+    pub(super) copies: Copies,
 }
 
 /// Checks the current tickets of a client or a member.
@@ -130,10 +131,14 @@ impl request::Request for Incoming<'_> {
         keeper
             .permit(client, self.need, &self.service.target)
             .await?;
-        if self.need == Need::Manage {
-            let action = "activate a machine's version, resume it or accept its loss";
-            keeper.check_operator(client, action).await?;
-        }
+        let action = match self.need {
+            Need::Manage => {
+                "activate a machine's version, resume it, accept its loss or erase its history"
+            }
+            Need::Audit => "read a machine's history or export it",
+            _ => return Ok(()),
+        };
+        keeper.check_operator(client, action).await?;
         Ok(())
     }
 
@@ -285,6 +290,24 @@ impl Service {
                 Box::pin(host.answer_pair_request(glance, self.functions.closing())).await?
             }
             Request::Hello => Answer::Done,
+            Request::History(reading) => {
+                Box::pin(host.history(reading, self.functions.closing())).await?
+            }
+            Request::ForgetHistory => {
+                host.propose(&Entry::Forget).await?;
+                self.audit(host, client, format_args!("erased the history of"));
+                Answer::Resumed(1)
+            }
+            Request::Export(wanted) => {
+                if wanted.is_none() {
+                    self.audit(host, client, format_args!("exported"));
+                }
+                Box::pin(
+                    self.copies
+                        .part(host, &self.discovery, self.id_of(client), wanted),
+                )
+                .await?
+            }
             Request::Version => {
                 host.ask(ReplicaQuery::Nothing, Consistency::Strong).await?;
                 Answer::Done

@@ -30,6 +30,9 @@ pub enum Need {
     /// To copy entries in a migration, which a full collection does not refuse by itself.
     Fill,
     Administer,
+    /// To find a machine's members, which all its clients do first.
+    Reach,
+    Audit,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +55,7 @@ impl Need {
 
     /// Returns the rights of which any one suffices, the most usual first.
     pub const fn rights(self, kind: Kind) -> &'static [Right] {
-        use Right::{Manage, Read, Work, Write};
+        use Right::{Audit, Manage, Read, Work, Write};
         match (self, kind) {
             (Self::Read, Kind::Topic) => &[Read, Manage],
             // The results of a collection's writes reveal its content.
@@ -66,6 +69,8 @@ impl Need {
             (Self::Work, _) => &[Work, Manage],
             (Self::Manage | Self::Fill, _) => &[Manage],
             (Self::Administer, _) => &[],
+            (Self::Reach, _) => &[Read, Write, Audit, Manage],
+            (Self::Audit, _) => &[Audit, Manage],
         }
     }
 

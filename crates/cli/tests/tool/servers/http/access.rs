@@ -18,7 +18,7 @@ use {
 const WORK: &str = "work manage";
 const CALLERS: &str = "write";
 /// The document, which is checked by its content, and the routes whose rows are in `machines.rs`.
-const OTHERS: [&str; 4] = ["describe", "getMachine", "execute", "query"];
+const OTHERS: [&str; 5] = ["describe", "getMachine", "execute", "query", "readHistory"];
 
 /// Each route as the document has it, a request in which `@` is the service's name, and the services that may send it.
 /// A body that is itself a request stands for the lease that an admin gets with it.

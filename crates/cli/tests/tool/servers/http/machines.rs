@@ -353,17 +353,88 @@ fn the_tool_and_a_gateway_follow_a_machines_keys_and_report_a_skipped_command() 
     }
 }
 
+// Guarantees: M10
+#[test]
+fn the_tool_and_a_gateway_read_filter_and_follow_the_history_until_it_is_purged() {
+    let host = Host::start();
+    let api = as_holder(&host.api, &host.shell, "admin");
+    save(&host.shell, "till", "credentials issue root --service till");
+    host.output("grant % till --write sum");
+    let followed = host
+        .shell
+        .start(&host.line("admin", "machine history % sum --follow"));
+    api.send(
+        "POST /machines/sum/commands",
+        json!({ "Add": { "amount": 7_654_321 } }),
+    )
+    .ok();
+    host.shell
+        .output(&host.line("till", "machine execute % sum Clear"));
+    until("both commands are printed", || followed.lines().len() == 2);
+
+    let page = api.ask("GET /machines/sum/history").ok();
+    let [add, clear] = [0, 1].map(|nth| &page["commands"][nth]);
+    assert_eq!(
+        (&add["outcome"], &clear["sender"]),
+        (&json!(7_654_321), &json!("till"))
+    );
+    let from_index = [
+        format!("--from {}", clear["index"]),
+        format!("from={}", clear["index"]),
+    ];
+    for [option, parameter] in [
+        ["--sender till", "sender=till"],
+        ["--named Clear", "named=Clear"],
+        from_index.each_ref().map(String::as_str),
+    ] {
+        assert_eq!(
+            host.output(&format!("machine history % sum {option}")),
+            followed.lines()[1]
+        );
+        let filtered = api
+            .ask(&format!("GET /machines/sum/history?{parameter}"))
+            .ok();
+        assert_eq!(filtered["commands"], json!([clear]), "{parameter}");
+    }
+    let rest = format!(
+        "GET /machines/sum/history?from={}",
+        page["next"].as_str().unwrap()
+    );
+    assert_eq!(api.ask(&rest).ok()["commands"], json!([]));
+    api.ask("GET /machines/sum/history?shard=1")
+        .refused(400, "from 0 to 0");
+    host.fails("machine history % sum --shard 1", 2, "from 0 to 0");
+    drop(followed);
+
+    let purge = |options| {
+        let mut purge = host
+            .shell
+            .start(&host.line("admin", &format!("purge % --yes{options}")));
+        assert!(purge.wait(seconds(60)).success(), "{:?}", purge.said());
+        purge.said().concat().contains("keeps its commands")
+    };
+    assert!(purge("") && host.output("machine history % sum").lines().count() == 2);
+    host.fails("purge % --yes --history other", 2, "no machine");
+    assert!(!purge(" --history sum") && host.output("machine history % sum").is_empty());
+    host.fails("machine history % sum --from 1h", 1, "begins after index");
+    api.ask("GET /machines/sum/history?from_ms=0")
+        .refused(409, "begins after index");
+}
+
 // Guarantees: R5, W2
 #[test]
 fn every_command_and_route_of_a_machine_takes_its_right() {
     let host = Host::start();
+    let (reach, audit) = (&*format!("{READ} audit"), "audit manage");
     // `work` allows nothing on a machine.
-    for service in ["read", "write", "work", "manage"] {
+    for service in ["read", "write", "work", "audit", "manage"] {
         let issue = format!("credentials issue root --service {service}");
         save(&host.shell, service, &issue);
         host.output(&format!("grant % {service} --{service} sum"));
         for (line, rights) in [
-            ("machine show % sum", READ),
+            ("machine show % sum", reach),
+            ("machine history % sum", audit),
+            (&format!("machine export % sum {service}.jsonl"), audit),
             ("machine query % sum", READ),
             ("machine execute % sum Clear", WRITE),
             ("machine activate % sum 1", "manage"),
@@ -380,7 +451,8 @@ fn every_command_and_route_of_a_machine_takes_its_right() {
         }
         let api = as_holder(&host.api, &host.shell, service);
         for (line, body, rights) in [
-            ("GET /machines/sum", "", READ),
+            ("GET /machines/sum", "", reach),
+            ("GET /machines/sum/history", "", audit),
             ("POST /machines/sum/queries", "", READ),
             ("POST /machines/sum/commands", "\"Clear\"", WRITE),
         ] {
@@ -392,6 +464,9 @@ fn every_command_and_route_of_a_machine_takes_its_right() {
             }
         }
         let paths = api.ask("GET /openapi.json").ok()["paths"].take();
-        assert_eq!(paths.get("/machines/sum").is_some(), READ.contains(service));
+        assert_eq!(
+            paths.get("/machines/sum").is_some(),
+            reach.contains(service)
+        );
     }
 }

@@ -84,7 +84,7 @@ fn caddy(shell: &Shell, gateways: [&Api; 2]) -> (Process, Api) {
 
 /// Each operation, in an order in which all succeed: its method, its body, and a part of its response with what that must be.
 /// `@` stands for the name that serves as the object's, the key and the consumer group, and `LEASE` for the latest claim's lease.
-const ROWS: [(&str, &str, &str, &str, &str); 29] = [
+const ROWS: [(&str, &str, &str, &str, &str); 30] = [
     ("putEntry", "PUT", "@", "", "\"\""),
     ("getEntry", "GET", "", "", "@"),
     ("listEntries", "GET", "", "/entries/0/key", "@"),
@@ -125,6 +125,7 @@ const ROWS: [(&str, &str, &str, &str, &str); 29] = [
     ("execute", "POST", "\"Clear\"", "", "0"),
     ("execute", "POST", r#"{"Add": {"amount": 7}}"#, "", "7"),
     ("query", "POST", "", "", "7"),
+    ("readHistory", "GET", "", "/commands/0/command", "\"Clear\""),
     ("describe", "GET", "", "/info/title", "\"mosaik\""),
 ];
 

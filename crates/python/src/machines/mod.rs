@@ -1,5 +1,8 @@
 //! [`Machine`]: the client of a machine whose members a Rust program runs.
 
+mod history;
+
+pub(crate) use history::History;
 use {
     crate::{
         codec::{Codec, Data},
@@ -12,7 +15,7 @@ use {
     mosaik::{
         Datum,
         dynamic::{Shape, Value},
-        machines::{Client, Config, Error, Execute, Types},
+        machines::{Client, Config, Error, Execute, Since, Types},
     },
     parking_lot::Mutex,
     pyo3::prelude::*,
@@ -271,6 +274,34 @@ impl Machine {
 
     fn reduce_query(&self, query: &Data) -> Option<(Reduced, Data)> {
         self.shared.queries.reduce(&query.0)
+    }
+
+    #[expect(
+        clippy::too_many_arguments,
+        reason = "these are the keywords in Python"
+    )]
+    fn history(
+        &self,
+        is_from_now: bool,
+        index: Option<u64>,
+        time_ms: Option<u64>,
+        shard: Option<usize>,
+        key: Option<String>,
+        filters: [Option<String>; 2],
+        follows: bool,
+    ) -> History {
+        let since = index.map(Since::Index).or(time_ms.map(Since::UnixMillis));
+        let since = since
+            .or(is_from_now.then_some(Since::Now))
+            .unwrap_or_default();
+        let options = history::Options {
+            since,
+            shard,
+            key,
+            filters,
+            follows,
+        };
+        History::new(&self.node, &self.shared, options)
     }
 
     fn version(&self) -> Operation {

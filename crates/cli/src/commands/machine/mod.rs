@@ -1,7 +1,11 @@
 //! `mosaik machine`: a client of any program's machine, through the shapes of its active version.
 
+mod export;
+mod history;
+pub(super) mod stored;
+
 use {
-    super::topic::Client,
+    super::{objects::regular_file, topic::Client},
     crate::{
         failure::Failure,
         io::{confirm::confirm, input, json, shown::print_json},
@@ -9,7 +13,10 @@ use {
         session::{self, PROGRESS_DELAY, interrupted, meanwhile, say, unless_interrupted},
         terminal::text::safe,
     },
-    clap::{Args, Subcommand},
+    clap::{
+        Args, Subcommand, ValueHint,
+        builder::{PathBufValueParser, TypedValueParser},
+    },
     core::time::Duration,
     mosaik::{
         dynamic::{Shape, Value},
@@ -17,7 +24,10 @@ use {
         machines::{Client as Machine, Error, Execute, MAX_COMMAND_BYTES, Types},
         primitives::text,
     },
-    std::io::{self, IsTerminal, Write},
+    std::{
+        io::{self, IsTerminal, Write},
+        path::PathBuf,
+    },
     tokio::time::sleep,
 };
 
@@ -71,6 +81,17 @@ pub(crate) enum MachineCommand {
         /// Accept only JSON, and no string without its quotes.
         #[arg(long)]
         json: bool,
+    },
+    /// Print the commands that the machine has applied.
+    #[command(after_help = history::HELP)]
+    History(history::HistoryArgs),
+    /// Write the state and the tables to a file of JSON lines, for other programs. Nothing imports that file.
+    Export {
+        #[command(flatten)]
+        target: Target,
+        /// The new file.
+        #[arg(value_hint = ValueHint::FilePath, value_parser = PathBufValueParser::new().try_map(regular_file))]
+        file: PathBuf,
     },
     /// Make a version the active one, once every voter can run it. This cannot be undone.
     #[command(mut_arg("timeout", |it| it.default_value("10s").help("How long to wait for the voters")))]
@@ -199,6 +220,17 @@ pub(crate) async fn run(command: MachineCommand) -> Result<(), Failure> {
                     let asked = meanwhile(machine.query(query), "waiting for the answer");
                     print(&explained(&machine, asked).await?)
                 })
+                .await
+        }
+        MachineCommand::History(args) => {
+            args.target
+                .run(async |machine| history::print(machine, &args).await)
+                .await
+        }
+        MachineCommand::Export { target, file } => {
+            let output = export::Output::create(&file)?;
+            target
+                .run(async |machine| export::write(&machine, output).await)
                 .await
         }
         MachineCommand::Activate {
@@ -358,7 +390,11 @@ async fn activate(machine: &Machine, version: u32, is_confirmed: bool) -> Result
         ))
         .await?;
     }
-    meanwhile(machine.activate(version), "waiting for the voters").await?;
+    meanwhile(
+        machine.activate(version),
+        "waiting for the voters, and for any migration's trial",
+    )
+    .await?;
     say!("version {version} is active");
     Ok(())
 }
