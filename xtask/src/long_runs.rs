@@ -91,7 +91,13 @@ pub(crate) fn machines(root: &Path, seeds: u32) -> Result<()> {
         cargo::fresh()
             .args(["test", "--locked", "--release", "--package=mosaik-machines"])
             .args(["--features=simulation", "--test=machines"])
-            .args(["--", "every_promise", "money_is_conserved", "a_restore_to_any", "--nocapture"])
+            .args([
+                "--",
+                "every_promise",
+                "money_is_conserved",
+                "a_restore_to_any",
+                "--nocapture",
+            ])
             .env("MOSAIK_MACHINE_SEEDS", format!("0..{seeds}"))
             .current_dir(root),
     )?;

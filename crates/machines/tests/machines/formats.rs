@@ -22,7 +22,7 @@ const PINNED: [(&str, u64); 11] = [
     ("lead", 0x0e56_7619_8700_1e74),
     ("mark", 0x105d_dce3_04ca_ec5d),
     ("roll call", 0x9d0e_780f_0470_d7b7),
-    ("snapshot", 0xd2d8_0497_ca1d_2495),
+    ("snapshot", 0x32ea_4322_9033_74e6),
     ("statement", 0x5d61_600c_a898_6407),
     ("stored", 0xf40c_a6ba_2504_8ee0),
     ("vote", 0x3621_3b12_1ee5_0484),

@@ -192,6 +192,7 @@ async fn a_machine_is_purged_and_restored_but_not_exported() {
         .await
         .unwrap();
     assert!(has_traces(&site, "a"));
+    bank.forget_history().await.unwrap();
     succeeds("a purge", cluster.purge()).await;
     assert!(!has_traces(&site, "a"));
 

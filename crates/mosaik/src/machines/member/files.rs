@@ -233,7 +233,10 @@ impl Files {
         let staged = self.needs.lock().staged.len();
         let stored = store.attachments(group).map_err(io::Error::other)?;
         let mut needs = self.needs.lock();
-        let known = needs.staged[..staged].iter().position(|ids| *ids == stored);
+        // An earlier snapshot may have had the same files, or none either.
+        let known = needs.staged[..staged]
+            .iter()
+            .rposition(|ids| *ids == stored);
         needs.staged.drain(..known.unwrap_or(0));
         drop(needs);
         unused.retain(|id| stored.binary_search(id).is_err());
