@@ -150,7 +150,7 @@ async fn a_destroyed_bank_comes_back_to_its_last_payment_or_to_the_moment_before
     servers.refuses("--at 2020-01-01T00:00:00Z", "no backup had ended");
     servers.refuses("--at 2999-01-01T00:00:00Z", "knows nothing after");
     servers.refuses("--before bank/0:999999", "lacks the index");
-    servers.refuses("--before bank:7", "NAME/SHARD:INDEX");
+    servers.refuses("--before bank:7", "after a slash");
     let newest = servers.pieces().pop().unwrap();
     let intact = fs::read(&newest).unwrap();
     fs::write(
@@ -160,6 +160,15 @@ async fn a_destroyed_bank_comes_back_to_its_last_payment_or_to_the_moment_before
     .unwrap();
     servers.refuses("", "is damaged");
     fs::write(&newest, intact).unwrap();
+    // With one backup's name, a restore has later commands only if it is told so.
+    let backup = servers.json("backup list backups --json").remove(0)["name"].take();
+    let named = format!("--backup {}", backup.as_str().unwrap());
+    let with_history = servers.restored_balance("named", &format!("{named} --at now"));
+    assert_eq!(with_history, Some(json!(940)));
+    let (_, said) = servers.run(&format!(
+        "backup restore backups only --key-file key {named}"
+    ));
+    assert!(said.contains("restore with --at now"), "{said}");
 
     assert_eq!(servers.restored_balance("1", ""), Some(json!(940)));
     servers.client = Servers::new(Network::builder("bank").open(), server)

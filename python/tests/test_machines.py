@@ -117,9 +117,10 @@ async def test_the_history_of_all_shards_is_read_filtered_and_followed(world: Wo
     began = datetime.now(timezone.utc).replace(microsecond=0)
     for reading in readings:
         await stations.execute(reading)
-        recorded = await anext(followed)
+        recorded = await followed.__anext__()
         assert (recorded.command, recorded.cause, recorded.skipped) == (reading, "client", None)
-    assert recorded.time >= began and followed.begins_after is None
+    assert recorded.time >= began
+    assert followed.begins_after is None
     assert {found.command.site async for found in stations.history(began)} == {
         reading.site for reading in readings
     }
@@ -127,6 +128,6 @@ async def test_the_history_of_all_shards_is_read_filtered_and_followed(world: Wo
     assert [found async for found in last] == [recorded]
     assert [found async for found in stations.history(sender="nobody")] == []
     with pytest.raises(mosaik.InvalidValueError, match="choose one"):
-        await anext(stations.history(recorded.index))
+        await stations.history(recorded.index).__anext__()
     with pytest.raises(mosaik.InvalidValueError, match="time zone"):
         stations.history(datetime(2027, 1, 1))

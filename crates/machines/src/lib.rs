@@ -50,7 +50,7 @@ pub use {
     build::Build,
     codec::Codec,
     entry::{Batch, Encoded, Entry, MAX_COMMAND_BYTES, Order, Origin, Outcomes, Refused, Reply},
-    history::{Head, HistoryPage, Past, Progress, Retention, Step, cut},
+    history::{Head, HistoryPage, Past, Progress, Retention, Step, cut, first_unmatched},
     messages::{Delivery, Pair, Pairs, Pending},
     mosaik_state::cluster::{MAX_SHARDS, Shard},
     named::{Backlog, Keyed, NamedPage},

@@ -163,7 +163,8 @@ class Machine(Generic[T, R, Q, A]):
             raise InvalidValueError(
                 f'expected "first", "now", an index, or a datetime with a time zone, not {start!r}'
             )
-        if shard is not None and (type(shard) is not int or not 0 <= shard < 256 or key is not None):
+        is_shard = type(shard) is int and 0 <= shard < 256
+        if shard is not None and (not is_shard or key is not None):
             raise InvalidValueError(f"give either a key or a shard's number from 0, not {shard!r}")
         handle = self._handle.history(
             start == "now", index, time_ms, shard, _key(key), [sender, named], follow

@@ -23,7 +23,6 @@ use {
     std::{
         io::{self, Write},
         path::PathBuf,
-        time::SystemTime,
     },
     tokio::time::timeout,
 };
@@ -80,9 +79,9 @@ pub(crate) struct RestoreArgs {
     /// A new data directory, or that of a server which has no data and waits for its cluster.
     #[arg(value_name = "DIR", value_hint = ValueHint::DirPath)]
     directory: PathBuf,
-    /// Restore machines to this time or age, and other objects to the last backup before it [default: the latest]
-    #[arg(long, value_name = "TIME", value_parser = parse::moment)]
-    at: Option<SystemTime>,
+    /// Restore machines to a time such as 2026-01-31T14:02:00Z, an age such as 10m, or `now`, and other objects to the last backup before it [default: now]
+    #[arg(long, value_name = "TIME", value_parser = moment)]
+    at: Option<Moment>,
     /// Like --at, for the moment before a command of `mosaik machine history`: NAME:INDEX, or NAME/SHARD:INDEX.
     #[arg(long, value_name = "COMMAND", value_parser = command, conflicts_with = "at")]
     before: Option<Moment>,
@@ -92,6 +91,13 @@ pub(crate) struct RestoreArgs {
     /// The secret key of an encrypted backup.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     key_file: Option<PathBuf>,
+}
+
+fn moment(text: &str) -> Result<Moment, &'static str> {
+    if text.trim().eq_ignore_ascii_case("now") {
+        return Ok(Moment::Latest);
+    }
+    parse::moment(text).map(|time| Moment::At(time.into()))
 }
 
 fn command(text: &str) -> Result<Moment, &'static str> {
@@ -257,11 +263,7 @@ async fn restore(
         unless_interrupted(read_catalog(location)).await?,
         program.machines.builds()?,
     );
-    let moment = args
-        .at
-        .map(|time| Moment::At(time.into()))
-        .or(args.before.clone());
-    let moment = moment.unwrap_or(Moment::Latest);
+    let moment = args.at.clone().or(args.before.clone());
     let plan = Plan::choose(location, &catalog, args.backup.as_deref(), moment, key);
     let plan = unless_interrupted(plan).await?;
     let backup = plan.backup;
@@ -289,12 +291,17 @@ async fn restore(
     for machine in &restored.machines {
         let versions: Vec<_> = machine.versions.iter().map(u32::to_string).collect();
         say!(
-            "the machine {:?} gets {} more from its history, up to {}; its servers need version {}",
+            "the machine {:?} is restored up to {}, with {} of its history's entries; its servers need version {}",
             machine.name,
-            units::counted(machine.entries, "step"),
             machine.time,
+            machine.entries,
             versions.join(" and ")
         );
+    }
+    if plan.is_only_backup() && restored.has_histories {
+        warn(format_args!(
+            "warning: machines lack their commands since the backup; to get those too, restore with --at now"
+        ));
     }
     if let names @ [_, ..] = &restored.others[..]
         && !restored.machines.is_empty()

@@ -189,7 +189,13 @@ fn problems(reports: &[&Report], roster: &Roster) -> Vec<Problem> {
             .contains(&&*worst.kind)
             && worst.peers.iter().all(|peer| roster.is_unresponsive(peer));
         let telling = telling.unwrap_or(worst);
+        // The remedy depends on how many members are left.
+        let is_of_disk =
+            [problem_kind::DAMAGED_TABLE, problem_kind::NO_ROOM_FOR_ROWS].contains(&&*worst.kind);
         let detail = match &*telling.panic_message {
+            "" if is_of_disk && nodes.len() > 1 => {
+                format!("{}. {} report this", telling.detail, nodes.join(", "))
+            }
             "" => telling.detail.clone(),
             message => format!("{}. The panic says: {message}", telling.detail),
         };

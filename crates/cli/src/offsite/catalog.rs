@@ -215,12 +215,6 @@ impl Catalog {
             .filter_map(|backups| backups.last().copied())
     }
 
-    /// Returns the epoch that has backups, if there is just one.
-    pub(super) fn only_epoch(&self) -> Option<Epoch> {
-        let mut epochs = self.last_of_each().map(|backup| backup.epoch);
-        epochs.next().filter(|_| epochs.next().is_none())
-    }
-
     pub(crate) fn newest(&self) -> Option<Backup> {
         self.last_of_each().max_by_key(|backup| backup.time)
     }
@@ -260,7 +254,13 @@ impl Catalog {
         }
         let options = choices.iter().rev().map(|backup| {
             let mark = if backup.is_doubtful { ", doubtful" } else { "" };
-            format!("--backup {backup} (of {}{mark})", backup.time)
+            // Without `--at`, a backup's name would leave out the machines' later commands.
+            let name = if self.of(backup.epoch).last() == Some(backup) {
+                backup.epoch.to_string()
+            } else {
+                format!("{backup} --at now")
+            };
+            format!("--backup {name} (of {}{mark})", backup.time)
         });
         let options: Vec<_> = options.collect();
         Err(Failure::new(format!(

@@ -2,7 +2,7 @@
 //!
 //! A server's `schedule` has each copy `upload`ed to a `location`, whose `catalog` lists the backups, and which `pin`s the cluster.
 //! The location also keeps the `revocations` that a restore would undo, and each running epoch's `presence`.
-//! Between backups, `shipping` uploads the machines' histories in `pieces`, with which a restore can `rewind` to any moment.
+//! Between backups, `shipping` uploads the machines' histories in `pieces`, with which a restore can `rewind` to any moment, and `replay` them.
 
 mod attempts;
 pub(crate) mod catalog;
@@ -13,6 +13,7 @@ mod pieces;
 mod pin;
 mod presence;
 mod prune;
+mod replay;
 pub(crate) mod restore;
 mod revocations;
 pub(crate) mod rewind;

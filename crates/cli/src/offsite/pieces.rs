@@ -33,6 +33,8 @@ pub(super) struct Mark {
     label: Digest,
     pub(super) index: u64,
     pub(super) time_ms: u64,
+    /// The last entry that the location had when the backup was stored.
+    pub(super) shipped: Option<u64>,
 }
 
 impl Mark {
@@ -42,6 +44,7 @@ impl Mark {
             label: Digest::hash(label(stored).as_bytes()),
             index: stored.progress.head.index,
             time_ms: stored.progress.head.time_ms,
+            shipped: None,
         }
     }
 
@@ -94,6 +97,16 @@ impl Epoch {
         Ok(objects
             .filter_map(|(name, bytes)| Some((Piece::parse(&name)?, bytes)))
             .collect())
+    }
+
+    /// Returns the index of the last entry that the location has of a shard.
+    pub(super) async fn last_shipped(
+        self,
+        location: &Location,
+        folder: &str,
+    ) -> Result<Option<u64>, Failure> {
+        let pieces = self.pieces(location, folder).await?.into_keys();
+        Ok(pieces.map(|piece| piece.last).max())
     }
 
     /// Returns the pieces that continue none of the backups with these `marks`, of which the oldest

@@ -9,7 +9,8 @@ use {
         manifest::{CHUNK_BYTES, Manifest, StoredFile},
         pin::TENTATIVE,
         remove,
-        rewind::{Plan, Replayed},
+        replay::Replayed,
+        rewind::Plan,
         sealing::{self, SecretKey},
     },
     crate::{
@@ -117,6 +118,7 @@ pub(crate) struct Restored {
     /// Whether a running server has taken the data.
     pub(crate) is_running: bool,
     pub(crate) machines: Vec<Replayed>,
+    pub(crate) has_histories: bool,
     /// The objects that have no history.
     pub(crate) others: Vec<String>,
 }
@@ -135,11 +137,13 @@ async fn stage(
         return Err(Failure::new(format!("it lacks {items}")));
     }
     let copied = control::restore(&files, &store, || !is_interrupted()).await?;
-    let (machines, others) = unless_interrupted(plan.replay(&store, builds)).await?;
+    let (machines, others) =
+        unless_interrupted(plan.replay(&store, &manifest.marks, builds)).await?;
     control::order_recovery(&store)?;
     let is_running = check_target(data_dir).await?;
     fs::rename(store, data_dir.join(RESTORED))?;
     Ok(Restored {
+        has_histories: !manifest.marks.is_empty(),
         manifest,
         doubts: doubts_of(verified),
         has_identity: copied.identity,

@@ -1,30 +1,21 @@
-//! Chooses the backup for a moment, and adds the machines' later entries to the restored store.
+//! Chooses the backup and the last entries for the moment that an operator wants restored.
 
 use {
     super::{
-        CONCURRENT, blocking,
-        catalog::{Backup, Catalog},
+        catalog::{Backup, Catalog, Epoch},
         location::Location,
         manifest::Manifest,
-        pieces::{self, Mark, Piece},
-        sealing::{self, SecretKey},
+        pieces::Mark,
+        sealing::SecretKey,
     },
     crate::failure::Failure,
     chrono::{DateTime, SecondsFormat, Utc},
-    mosaik::{
-        futures::{StreamExt, TryStreamExt, stream},
-        machines::archive::{Build, Step, Stored, StoredShard, cut},
-    },
-    std::{
-        collections::{BTreeMap, BTreeSet},
-        path::Path,
-    },
 };
 
 /// How far an operator wants the machines restored.
 #[derive(Clone, Debug)]
 pub(crate) enum Moment {
-    /// To the end of the history, unless one backup is named.
+    /// To the end of the history.
     Latest,
     At(DateTime<Utc>),
     /// To just before the entry with this index, in the shard with this label.
@@ -33,14 +24,14 @@ pub(crate) enum Moment {
 
 /// The last entries that a restore applies.
 #[derive(Clone, Debug)]
-struct Limit {
+pub(super) struct Limit {
     time_ms: u64,
     /// A shard whose index decides instead.
     shard: Option<(String, u64)>,
 }
 
 impl Limit {
-    fn admits(&self, folder: &str, index: u64, time_ms: u64) -> bool {
+    pub(super) fn admits(&self, folder: &str, index: u64, time_ms: u64) -> bool {
         match &self.shard {
             Some((own, end)) if own == folder => index < *end,
             _ => time_ms <= self.time_ms,
@@ -49,24 +40,14 @@ impl Limit {
 }
 
 pub(crate) struct Plan<'a> {
-    location: &'a Location,
+    pub(super) location: &'a Location,
     pub(super) key: Option<SecretKey>,
     pub(crate) backup: Backup,
     /// `None` if only the backup is restored.
-    limit: Option<Limit>,
+    pub(super) limit: Option<Limit>,
 }
 
-/// How far one machine has come beyond the backup.
-pub(crate) struct Replayed {
-    pub(crate) name: String,
-    pub(crate) entries: usize,
-    /// The time of the last one.
-    pub(crate) time: String,
-    /// The versions that a build needs for those entries.
-    pub(crate) versions: BTreeSet<u32>,
-}
-
-fn shown(time_ms: u64) -> String {
+pub(super) fn shown(time_ms: u64) -> String {
     let time = DateTime::from_timestamp_millis(time_ms.cast_signed()).unwrap_or_default();
     time.to_rfc3339_opts(SecondsFormat::Millis, true)
 }
@@ -75,43 +56,79 @@ fn millis(time: DateTime<Utc>) -> u64 {
     time.timestamp_millis().try_into().unwrap_or(0)
 }
 
+/// Returns the one epoch that has backups, or the one that has run at `time`.
+async fn only_epoch(
+    location: &Location,
+    catalog: &Catalog,
+    time: Option<DateTime<Utc>>,
+) -> Result<Option<Epoch>, Failure> {
+    let mut epochs: Vec<_> = catalog
+        .0
+        .iter()
+        .filter(|(_, backups)| !backups.is_empty())
+        .collect();
+    if let Some(time) = time.filter(|_| epochs.len() > 1) {
+        for (epoch, backups) in core::mem::take(&mut epochs) {
+            if backups[0].time <= time
+                && epoch
+                    .last_seen(location)
+                    .await?
+                    .is_none_or(|end| time <= end)
+            {
+                epochs.push((epoch, backups));
+            }
+        }
+    }
+    Ok(epochs
+        .pop()
+        .filter(|_| epochs.is_empty())
+        .map(|(epoch, _)| *epoch))
+}
+
 impl<'a> Plan<'a> {
-    /// `name` is that of a backup or an epoch.
+    /// Returns whether the machines get no entries from after the backup.
+    pub(crate) const fn is_only_backup(&self) -> bool {
+        self.limit.is_none()
+    }
+
+    /// `name` is that of a backup or an epoch. Without a `moment`, a backup's name means its own time.
     pub(crate) async fn choose(
         location: &'a Location,
         catalog: &Catalog,
         name: Option<&str>,
-        moment: Moment,
+        moment: Option<Moment>,
         key: Option<SecretKey>,
     ) -> Result<Self, Failure> {
         let is_exact = name.is_some_and(|name| name.contains('/'));
+        // An earlier backup is chosen below, so the epoch's newest one may be doubtful.
+        let epoch = match (name, &moment) {
+            (None, Some(Moment::At(time))) => only_epoch(location, catalog, Some(*time)).await?,
+            (None, Some(Moment::Before(..))) => only_epoch(location, catalog, None).await?,
+            _ => None,
+        };
+        let epoch = epoch.map(|epoch| epoch.to_string());
         let mut plan = Self {
             location,
             key,
-            backup: match (name, catalog.only_epoch(), &moment) {
-                // An earlier backup is chosen below, so the newest one may be doubtful.
-                (None, Some(epoch), Moment::At(_) | Moment::Before(..)) => {
-                    catalog.choose(Some(&epoch.to_string()))?
-                }
-                _ => catalog.choose(name)?,
-            },
+            backup: catalog.choose(name.or(epoch.as_deref()))?,
             limit: None,
         };
         let mut candidates = catalog.of(plan.backup.epoch).to_vec();
         candidates.retain(|backup| !is_exact || *backup == plan.backup);
         let limit = match moment {
-            Moment::Latest => {
+            None if is_exact => return Ok(plan),
+            None | Some(Moment::Latest) => {
                 let (time_ms, shard) = (u64::MAX, None);
-                plan.limit = (!is_exact).then_some(Limit { time_ms, shard });
+                plan.limit = Some(Limit { time_ms, shard });
                 return Ok(plan);
             }
-            Moment::At(time) => {
+            Some(Moment::At(time)) => {
                 let end = plan.backup.epoch.last_seen(location).await?;
                 let end = end.map_or_else(Utc::now, |end| end.min(Utc::now()));
                 if time > end {
                     let end = shown(millis(end));
                     return Err(Failure::new(format!(
-                        "{location} knows nothing after {end}; leave out --at for the latest state"
+                        "{location} knows nothing after {end}; for the latest state, use --at now"
                     )));
                 }
                 Limit {
@@ -119,7 +136,7 @@ impl<'a> Plan<'a> {
                     shard: None,
                 }
             }
-            Moment::Before(label, index) => plan.before(&label, index).await?,
+            Some(Moment::Before(label, index)) => plan.before(&label, index).await?,
         };
         let mut doubtful = None;
         for backup in candidates
@@ -163,7 +180,7 @@ impl<'a> Plan<'a> {
         manifest.check_key(self.key)?;
         let mark = manifest.marks.into_iter().find(|mark| mark.is_of(label));
         let Mark { folder, .. } = mark.ok_or_else(|| {
-            Failure::new(format!("the backup has no history of {label:?}; a machine with shards needs NAME/SHARD:INDEX"))
+            Failure::new(format!("the backup has no history of {label:?}. Name the machine, and after a slash the command's shard if there are several"))
         })?;
         let pieces = self.backup.epoch.pieces(self.location, &folder).await?;
         let Some((piece, bytes)) = pieces
@@ -185,152 +202,5 @@ impl<'a> Plan<'a> {
                 .saturating_sub(1),
             shard: Some((folder, index)),
         })
-    }
-
-    async fn fetch(&self, folder: &str, piece: Piece, bytes: u64) -> Result<Vec<Step>, Failure> {
-        let (name, key) = (piece.name(self.backup.epoch, folder), self.key);
-        let (stored, damaged) = (
-            self.location.get(&name, bytes).await?,
-            self.location.damaged(&name),
-        );
-        blocking(move || {
-            let steps =
-                stored.and_then(|stored| Step::decode_all(&sealing::open(&name, &stored, key)?));
-            let is_whole = |steps: &Vec<Step>| {
-                steps
-                    .iter()
-                    .map(|step| step.head.index)
-                    .eq(piece.first..=piece.last)
-            };
-            steps.filter(is_whole).ok_or(damaged)
-        })
-        .await
-    }
-
-    /// Returns the shard's last entry in the backup and the later ones up to the limit, or nothing if
-    /// the location has none of those.
-    async fn steps(&self, stored: &StoredShard, limit: &Limit) -> Result<Vec<Step>, Failure> {
-        let (Mark { folder, .. }, base) = (Mark::of(stored), stored.progress.head);
-        let mut pieces = self.backup.epoch.pieces(self.location, &folder).await?;
-        pieces.retain(|piece, _| stored.progress.has_history && piece.last >= base.index);
-        let fetches = stream::iter(pieces).map(|(piece, bytes)| self.fetch(&folder, piece, bytes));
-        let (mut fetched, mut steps) = (fetches.buffered(CONCURRENT), Vec::<Step>::new());
-        let stop = |steps: &[Step], why: &str| {
-            let last = steps.last().map_or(base, |last| last.head);
-            Failure::new(format!(
-                "the history of {:?} after index {} is unusable: {why}. Restore up to there with --at {}, or choose --backup {}",
-                pieces::label(stored),
-                last.index,
-                shown(last.time_ms),
-                self.backup
-            ))
-        };
-        while let Some(piece) = fetched
-            .try_next()
-            .await
-            .map_err(|why| stop(&steps, &why.to_string()))
-            .transpose()
-        {
-            let last = steps.last().map_or(base, |last| last.head);
-            // What follows is not needed, or is from the same millisecond.
-            let is_complete = !limit.admits(&folder, last.index + 1, last.time_ms + 1);
-            let piece = match piece {
-                Err(_) if is_complete => break,
-                piece => piece?,
-            };
-            for step in piece {
-                let next = steps.last().map_or(base.index, |last| last.head.index + 1);
-                if step.head.index < next {
-                    continue;
-                }
-                if step.head.index > next && is_complete {
-                    return Ok(steps);
-                }
-                if step.head.index > next {
-                    return Err(stop(
-                        &steps,
-                        &format!("the location lacks the entries before {}", step.head.index),
-                    ));
-                }
-                if !steps
-                    .last()
-                    .map_or(step.head == base, |last| step.follows(last.head))
-                {
-                    return Err(stop(
-                        &steps,
-                        "the next entry does not fit the chain of hashes",
-                    ));
-                }
-                if !limit.admits(&folder, step.head.index, step.head.time_ms) {
-                    return Ok(steps);
-                }
-                steps.push(step);
-            }
-        }
-        Ok(steps)
-    }
-
-    /// Extends the machines in the restored `store`. Also returns the names of the other objects.
-    pub(super) async fn replay(
-        &self,
-        store: &Path,
-        builds: &BTreeMap<String, Build>,
-    ) -> Result<(Vec<Replayed>, Vec<String>), Failure> {
-        let (Some(limit), path) = (&self.limit, store.to_owned()) else {
-            return Ok(Default::default());
-        };
-        let (shards, others) = blocking(move || Ok(Stored::open(&path)?.shards()?)).await?;
-        let (mut report, mut additions) = (Vec::new(), Vec::new());
-        for machine in shards.chunk_by(|one, other| one.name == other.name) {
-            let (name, count) = (&machine[0].name, machine[0].shard.count as usize);
-            let mut all = vec![Vec::new(); count];
-            for stored in machine
-                .iter()
-                .filter(|stored| stored.shard.count as usize == count)
-            {
-                all[stored.shard.index as usize] = self.steps(stored, limit).await?;
-            }
-            cut(&mut all);
-            let new = || all.iter().flat_map(|steps| steps.iter().skip(1));
-            let saved = machine.iter().map(|stored| stored.progress.first_version);
-            let mut versions: BTreeSet<_> = new().map(|step| step.version).chain(saved).collect();
-            versions.remove(&0);
-            if let Some(build) = builds.get(name) {
-                let checked = versions
-                    .iter()
-                    .try_for_each(|version| build.check_runs(*version));
-                checked.map_err(|why| Failure::new(format!("in {name:?}, {why}")))?;
-            }
-            let times = machine.iter().map(|stored| stored.progress.head.time_ms);
-            report.push(Replayed {
-                name: name.clone(),
-                entries: new().count(),
-                time: shown(
-                    new()
-                        .map(|step| step.head.time_ms)
-                        .chain(times)
-                        .max()
-                        .unwrap_or(0),
-                ),
-                versions,
-            });
-            additions.extend(machine.iter().filter_map(|stored| {
-                let steps = all
-                    .get_mut(stored.shard.index as usize)
-                    .filter(|steps| steps.len() > 1)?;
-                Some((stored.clone(), steps.split_off(1)))
-            }));
-        }
-        if !additions.is_empty() {
-            let path = store.to_owned();
-            blocking(move || {
-                let mut store = Stored::open_restored(&path)?;
-                Ok(additions
-                    .into_iter()
-                    .try_for_each(|(shard, steps)| store.append(&shard, steps))?)
-            })
-            .await?;
-        }
-        Ok((report, others))
     }
 }

@@ -28,7 +28,7 @@ use {
         collections::{BTreeSet, btree_map::Entry},
         sync::Arc,
     },
-    tokio::time::{Instant, sleep, timeout},
+    tokio::time::{Instant, sleep, sleep_until, timeout},
 };
 
 /// The local copy, in the data directory.
@@ -42,6 +42,8 @@ const MAX_RETRY_DELAY: Duration = Duration::from_mins(10);
 const GRACE: Duration = Duration::from_secs(10);
 /// The number of objects that are deleted before the leadership is confirmed again.
 const DELETE_BATCH: usize = 64;
+/// The shortest time between early backups, each of which displaces an old one.
+const EARLY_INTERVAL: Duration = Duration::from_mins(1);
 const MAX_DESCRIBED_EPOCHS: usize = 32;
 
 struct Schedule<'a> {
@@ -56,6 +58,9 @@ struct Schedule<'a> {
     /// The damage that a backup of this server has found. It counts until the next backup.
     damage: RefCell<Option<(u64, String)>>,
     unshipped: Failures,
+    has_machines: bool,
+    /// Before this time, a wish causes no backup.
+    next_wish: Cell<Instant>,
 }
 
 /// A time in the future counts too, so that one wrong clock cannot suspend the backups.
@@ -77,6 +82,8 @@ impl Backups {
             absence: RefCell::default(),
             damage: RefCell::default(),
             unshipped: RefCell::default(),
+            has_machines: !sources.is_empty(),
+            next_wish: Cell::new(Instant::now()),
         };
         tokio::select! {
             never = schedule.work() => never,
@@ -154,7 +161,7 @@ impl Schedule<'_> {
                 .borrow()
                 .first_key_value()
                 .map(|(label, why)| {
-                    format!("the history of {label:?} is not being uploaded: {why}")
+                    format!("the history of {label:?} is incomplete at the location: {why}")
                 });
             let causes: Vec<_> = [late, failure.or(unshipped), damage]
                 .into_iter()
@@ -211,11 +218,23 @@ impl Schedule<'_> {
             } else {
                 longest.min(2 * delay)
             };
+            let is_waiting = self.has_machines && outcome.is_ok();
+            let led = own.and_then(|own| own.epoch.filter(|_| own.leads && is_waiting));
             tokio::select! {
+                () = self.wished(led.map(Epoch::new)) => {}
                 () = sleep(outcome.unwrap_or(delay).min(longest).min(self.backups.every)) => {}
                 () = self.changed(own) => {}
             }
         }
+    }
+
+    /// Resolves when a wish may cause a backup of the epoch.
+    async fn wished(&self, epoch: Option<Epoch>) {
+        let Some(epoch) = epoch else {
+            return core::future::pending().await;
+        };
+        sleep_until(self.next_wish.get().max(Instant::now() + MIN_RETRY_DELAY)).await;
+        self.backups.wished(epoch).await;
     }
 
     /// Resolves when the server's cluster, epoch or leadership differs from `known`.
@@ -283,11 +302,11 @@ impl Schedule<'_> {
         let mut wishes = Vec::new();
         if let Some(last) = backups.last() {
             wishes = self.backups.open_wishes(*last).await?;
-            if let Some(rest) = every
-                .checked_sub(age(last.time))
-                .filter(|_| wishes.is_empty())
-            {
-                return Ok(rest);
+            if let Some(rest) = every.checked_sub(age(last.time)) {
+                if wishes.is_empty() || Instant::now() < self.next_wish.get() {
+                    return Ok(rest);
+                }
+                self.next_wish.set(Instant::now() + EARLY_INTERVAL);
             }
         }
         let back_up = async {

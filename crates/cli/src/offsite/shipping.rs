@@ -7,7 +7,7 @@ use {
     super::{
         Backups, blocking,
         catalog::{Backup, Catalog, Epoch},
-        location::Mode,
+        location::{Listing, Mode},
         manifest::Manifest,
         pieces::{self, Piece},
         sealing,
@@ -22,11 +22,12 @@ use {
         network::control::{Membership, Owner},
     },
     std::collections::BTreeMap,
-    tokio::time::{Instant, sleep_until},
+    tokio::time::{Instant, sleep, sleep_until},
 };
 
 /// The time between the uploads of a busy shard. Each is a request that a bucket charges for.
 const INTERVAL: Duration = Duration::from_secs(2);
+const WISH_INTERVAL: Duration = Duration::from_secs(5);
 const PIECE_BYTES: usize = 4 << 20;
 /// A new folder begins this many entries back, so that it usually reaches an existing backup.
 const LEAD_ENTRIES: u64 = 4_096;
@@ -43,6 +44,8 @@ struct Shipped {
     is_continued: bool,
     /// The version after that entry, or 0.
     version: u32,
+    /// The wish for the backup that ends a gap, until that has been made.
+    gap: Option<String>,
 }
 
 impl Backups {
@@ -104,6 +107,14 @@ impl Backups {
             }
             self.put_piece(shipped, steps).await?;
         }
+        if let Some(wish) = &shipped.gap
+            && self.location.has(wish).await?
+        {
+            return Err(Failure::new(
+                "commands were removed before their upload, so a restore cannot pass them until the next backup",
+            ));
+        }
+        shipped.gap = None;
         Ok(())
     }
 
@@ -113,14 +124,14 @@ impl Backups {
             self.check_key(&Catalog::read(location).await?, epoch)
                 .await?;
         }
-        let pieces = epoch.pieces(location, &folder).await?.into_keys();
-        let last = pieces.map(|piece| piece.last).max();
+        let last = epoch.last_shipped(location, &folder).await?;
         Ok(Shipped {
             epoch,
             folder,
             next: last.map_or(end.saturating_sub(LEAD_ENTRIES), |last| last + 1),
             is_continued: last.is_some(),
             version: 0,
+            gap: None,
         })
     }
 
@@ -151,6 +162,9 @@ impl Backups {
             self.location
                 .put(&name, Bytes::from_static(b"?"), Mode::Replace)
                 .await?;
+            if shipped.is_continued && is_new {
+                shipped.gap = Some(name);
+            }
         }
         let (name, key, version) = (
             piece.name(shipped.epoch, &shipped.folder),
@@ -162,6 +176,14 @@ impl Backups {
         self.location.put_verified(&name, sealed.await?).await?;
         (shipped.next, shipped.is_continued, shipped.version) = (piece.last + 1, true, version);
         Ok(())
+    }
+
+    /// Resolves once the location has a wish. A backup's own survey reports any failure.
+    pub(super) async fn wished(&self, epoch: Epoch) {
+        let has_any = |listed: Listing| !listed.objects.is_empty();
+        while !self.location.list(&epoch.wishes()).await.is_ok_and(has_any) {
+            sleep(WISH_INTERVAL).await;
+        }
     }
 
     /// Returns the wishes that the `newest` backup does not fulfil, and deletes the others.

@@ -130,7 +130,12 @@ async fn a_drill_neither_prunes_production_nor_is_restored_in_its_place() {
     site.save(backup(5, 6), b"shared").await;
     site.save(backup(5, 8), b"drill").await;
     assert_eq!(site.load(backup(0, 1)).await.unwrap(), b"shared");
-    site.catalog().await.choose(None).unwrap_err();
+    // A backup's name would leave the machines' later commands out.
+    let advice = site.catalog().await.choose(None).unwrap_err().to_string();
+    assert!(
+        advice.contains(&format!("--backup {} (", backup(0, 1).epoch)),
+        "{advice}"
+    );
     site.save(backup(0, 7), b"production").await;
     assert!(!site.chunk(b"shared").exists());
     site.catalog().await.choose(None).unwrap_err();
@@ -364,8 +369,7 @@ async fn a_history_stays_while_a_backup_needs_it_and_goes_with_its_epoch() {
             .await
             .unwrap();
     }
-    let mark =
-        serde_json::json!({ "folder": "kept", "label": Digest::zero(), "index": 20, "time_ms": 0 });
+    let mark = serde_json::json!({ "folder": "kept", "label": Digest::zero(), "index": 20, "shipped": 20, "time_ms": 0 });
     let marks = [serde_json::from_value(mark).unwrap()];
     let unused = epoch
         .unused_pieces(location, &marks, time_ms + 600_001)

@@ -117,6 +117,12 @@ impl Backups {
         // The previous leader may have been pruning meanwhile.
         let present = self.location.list(&backup.epoch.chunks()).await?.objects;
         self.check_chunks(backup.epoch, manifest, &present).await?;
+        for mark in &mut manifest.marks {
+            mark.shipped = backup
+                .epoch
+                .last_shipped(&self.location, &mark.folder)
+                .await?;
+        }
         manifest.write(&self.location, backup).await?;
         Ok(chunks.iter().filter(|chunk| chunk.was_damaged).count())
     }

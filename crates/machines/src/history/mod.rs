@@ -14,7 +14,7 @@ mod step;
 mod unsent;
 
 pub use {
-    cut::cut,
+    cut::{cut, first_unmatched},
     read::{Cause, Cursor, HistoryPage, Past, Since},
     record::Head,
     segments::Retention,

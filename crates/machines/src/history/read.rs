@@ -193,6 +193,9 @@ impl History {
                 unless_missing(self.before_time(time_ms), time_ms <= tail.time_ms)
             }
             Since::Cursor(Cursor(known)) if self.head_at(known.index) == Some(known) => Ok(known),
+            Since::Cursor(Cursor(known)) if known.index < tail.index && !self.is_partial => {
+                Ok(tail)
+            }
             // All entries that have replaced the reader's are later than those.
             Since::Cursor(Cursor(known)) => Err(self.before_time(known.time_ms.saturating_add(1))),
         })

@@ -27,6 +27,7 @@ struct Segment {
     rows: Rows,
     first_ms: u64,
     last: Head,
+    has_commands: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -87,7 +88,8 @@ impl History {
                 );
             }
             kept -= oldest.rows.bytes();
-            (self.tail, self.is_partial) = (oldest.last, true);
+            self.tail = oldest.last;
+            self.is_partial |= oldest.has_commands;
         }
         let is_full = |open: &Segment| {
             open.rows.bytes() > bytes / SEGMENTS || age(open.first_ms) > age_ms / SEGMENTS
@@ -98,10 +100,12 @@ impl History {
                 rows: Rows::new(Arc::clone(shelf)),
                 first_ms: head.time_ms,
                 last: head,
+                has_commands: false,
             });
         }
         let open = self.segments.back_mut().expect("there is a segment");
         open.last = head;
+        open.has_commands |= !record.ran.is_empty();
         (open.rows).put(&encode_key(&head.index), None, Some(&encode_row(record)));
     }
 

@@ -57,7 +57,7 @@ const OF_HISTORY: [(&str, u64); 7] = [
     ("migrate", 0x995f_bd75_437f_99e9),
     ("replay", 0xe40d_5bb8_bb4a_91e3),
     ("retain", 0xd2a0_b45f_6563_2cb2),
-    ("snapshot", 0xa38b_1fca_007d_275b),
+    ("snapshot", 0x7a8a_9ec0_cebe_1e6e),
     ("steps", 0x9ed5_2688_ffb2_7132),
 ];
 

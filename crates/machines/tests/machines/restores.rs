@@ -14,7 +14,7 @@ use {
     core::time::Duration,
     mosaik_machines::{
         Content, Entry, Link, Machine, Origin, PartName, Place, Progress, Replica, Retention,
-        Shard, Step, cut,
+        Shard, Step, cut, first_unmatched,
     },
     mosaik_primitives::prng::Prng,
     mosaik_state::topics::Turn,
@@ -227,7 +227,12 @@ fn run(seed: u64) -> (usize, usize) {
     }
     let count = |all: &[Vec<Step>]| all.iter().map(|steps| steps.len() - 1).sum::<usize>();
     let uploaded = count(&all);
-    cut(&mut all);
+    let shards = 0..all.len();
+    let unmatched = shards
+        .filter_map(|shard| first_unmatched(&all, shard))
+        .min();
+    let earliest = cut(&mut all);
+    assert!(unmatched.is_none_or(|time| earliest.is_some_and(|earliest| earliest <= time)));
     for ((part, (snapshot, _, topics)), steps) in parts.iter_mut().zip(backups).zip(&all) {
         let replica = replay::<Escrow>(part.group.shard, &snapshot, steps);
         let found = state(&replica).expect("the shard is not paused");

@@ -77,7 +77,7 @@ pub mod archive {
             history::Source,
             stored::{Loaded, Stored, StoredShard},
         },
-        mosaik_machines::{Build, Head, Shard, Step, cut},
+        mosaik_machines::{Build, Head, Shard, Step, cut, first_unmatched},
     };
 }
 

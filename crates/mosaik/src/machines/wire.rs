@@ -97,6 +97,8 @@ pub(super) struct Reading {
     pub(super) since: Since,
     /// Only this service's commands are wanted.
     pub(super) sender: Option<String>,
+    /// Only the commands that are this variant are wanted.
+    pub(super) variant: Option<String>,
     /// Whether the member waits briefly if there is no new entry.
     pub(super) waits: bool,
 }
@@ -204,8 +206,8 @@ pub(super) enum Answer {
     File(Option<Bytes>),
     /// Has the versions in which the commands are encoded.
     History(HistoryPage, Vec<Types>),
-    /// Has the number of the copy.
-    Part(u64, Part),
+    /// Has the member, and the number of its copy.
+    Part(Digest, u64, Part),
 }
 
 pub(super) fn unexpected() -> Refusal {

@@ -294,6 +294,33 @@ async fn a_bit_that_flips_on_a_running_server_is_in_no_result() {
     ready(&server.node).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_export_is_from_one_moment_although_rows_and_the_leader_change() {
+    let site = Site::new().await;
+    let (servers, client) = (three(&site).await, site.client().await);
+    let members: Vec<_> = servers.iter().map(|server| open(&server.node)).collect();
+    let archive = ClientOf::<Archive>::new(&client, NAME).with_timeout(seconds(60));
+    fill(&archive).await;
+    let (mut export, mut lines) = (archive.export(), Vec::new());
+    while let Some(line) = export.next().await.unwrap() {
+        lines.push(line.to_json());
+        if lines.len() == 2 {
+            let leader = || members[0].status().leader;
+            let before = leader();
+            for member in &members {
+                member.transfer_leadership(None);
+            }
+            until("another leader", || {
+                leader().is_some() && leader() != before
+            })
+            .await;
+            execute(&archive, Command::Remove(ROWS - 1)).await;
+        }
+    }
+    assert_eq!(lines.len() as u32, 1 + ROWS);
+    assert!((0..ROWS).all(|key| lines[1 + key as usize].contains(&text(key))));
+}
+
 /// No command or query reads the file, so only the members' own checks can find the damage.
 // Guarantees: M9
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -117,7 +117,8 @@ impl Drop for Opened {
 pub(super) enum Health {
     Unchecked,
     Intact(Instant),
-    Damaged(Instant),
+    /// Has no time if a read has found the damage, so that the next check is due at once.
+    Damaged(Option<Instant>),
 }
 
 /// A file's size and time of modification, or `None` if the file cannot be found.
@@ -175,7 +176,7 @@ impl TableFile {
         });
         *self.health.lock() = match checked {
             Ok(()) => Health::Intact(Instant::now()),
-            Err(_) => Health::Damaged(Instant::now()),
+            Err(_) => Health::Damaged(Some(Instant::now())),
         };
         checked.map_err(|why| unreadable(&opened.path, &why))
     }
@@ -196,7 +197,7 @@ impl TableFile {
             result.map_err(|why| unreadable(&opened.path, &why))
         };
         attempt().or_else(|_| {
-            self.check()?;
+            (self.check()).inspect_err(|_| *self.health.lock() = Health::Damaged(None))?;
             let mut opened = self.opened.write();
             *opened = Opened::new(opened.path.clone());
             drop(opened);

@@ -189,7 +189,8 @@ impl Folder {
     ) -> io::Result<Option<(u128, Arc<TableFile>, bool)>> {
         let checked_at = |file: &TableFile| match *file.health.lock() {
             Health::Unchecked => None,
-            Health::Intact(at) | Health::Damaged(at) => Some(at),
+            Health::Intact(at) => Some(at),
+            Health::Damaged(at) => at,
         };
         let files = self.files()?;
         let all = files.iter().map(|(id, file)| (checked_at(file), *id, file));

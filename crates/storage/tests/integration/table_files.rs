@@ -148,6 +148,11 @@ fn a_file_that_is_changed_after_its_check_is_due_at_once() {
         assert_eq!(due(), None);
         change(paths(&folder).iter().max().unwrap());
         assert_eq!([due(), due()], [Some((2, false)), None]);
+        // A read may be the first to meet the damage.
+        let first = folder.open(1).unwrap().unwrap();
+        change(paths(&folder).iter().min().unwrap());
+        assert!(!is_readable(&first));
+        assert_eq!([due(), due()], [Some((1, false)), None]);
     }
 }
 

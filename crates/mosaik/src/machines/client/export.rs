@@ -7,7 +7,10 @@ use {
         wire::{self, Answer, Request},
     },
     mosaik_machines::{Content, Part, PartName},
-    mosaik_peers::{dynamic::Value, util::impl_debug},
+    mosaik_peers::{
+        dynamic::Value,
+        util::{PeerId, impl_debug},
+    },
     mosaik_primitives::shape::Shape,
     std::{collections::VecDeque, sync::Arc},
 };
@@ -73,8 +76,8 @@ pub struct Export {
     client: Client,
     /// The shards that are not complete, once they are known.
     shards: Option<VecDeque<Arc<Connection>>>,
-    /// The number of the member's copy, and its next part.
-    next: Option<(u64, PartName)>,
+    /// The member that has the shard's copy, that copy's number, and its next part.
+    next: Option<(PeerId, u64, PartName)>,
     decoder: Lines,
     lines: VecDeque<Value>,
 }
@@ -107,15 +110,29 @@ impl Export {
             let Some(shard) = shards.front() else {
                 break;
             };
-            let next = self.next.clone();
-            let request = Box::new(move |_: &Types| Ok(Request::Export(next.clone())));
-            let answered = shard.request_patiently(self.client.timeout, request);
-            let Answer::Part(copy, part) = answered.await?.1 else {
+            let index = shard.shard.unwrap_or_default().index;
+            let answer = if let Some((member, copy, name)) = self.next.clone() {
+                // Other requests move to the leader, but only this member has the copy.
+                let asked = shard.ask(member, None, Request::Export(Some((copy, name))));
+                let response = asked.await.map_err(|why| {
+                    Error::Invalid(format!(
+                        "the export of shard {index} must begin again: {why}"
+                    ))
+                });
+                response?.answer
+            } else {
+                let request = Box::new(|_: &Types| Ok(Request::Export(None)));
+                shard
+                    .request_patiently(self.client.timeout, request)
+                    .await?
+                    .1
+            };
+            let Answer::Part(member, copy, part) = answer else {
                 return Err(wire::unexpected().uncertain(false).into());
             };
-            let index = shard.shard.unwrap_or_default().index;
+            let member = PeerId::from_bytes(member.as_bytes()).map_err(|_| wire::unexpected())?;
             self.lines = self.decoder.of(index, &part)?.into();
-            self.next = part.next.map(|name| (copy, name));
+            self.next = part.next.map(|name| (member, copy, name));
             if self.next.is_none() {
                 shards.pop_front();
             }

@@ -120,6 +120,7 @@ impl Lane {
         let reading = Reading {
             since: self.since,
             sender: options.sender.clone(),
+            variant: options.variant.clone(),
             waits,
         };
         let request = Box::new(move |_: &Types| Ok(Request::History(reading.clone())));
@@ -137,12 +138,6 @@ impl Lane {
         };
         let commands: Result<_, Error> = page.commands.into_iter().map(with_types).collect();
         (self.commands, self.since) = (commands?, Since::Cursor(page.next));
-        if let Some(name) = &options.variant {
-            self.commands.retain(|(past, types)| {
-                let command = types.command().decode(&past.command);
-                matches!(command, Ok(Value::Variant(own, _)) if own == *name)
-            });
-        }
         Ok(())
     }
 }
@@ -203,7 +198,8 @@ impl<C: Datum, O: Datum> History<C, O> {
         self
     }
 
-    /// Leaves out the commands that are not the enum's variant with this name.
+    /// Leaves out the commands that are not the enum's variant with this name. Reading fails if no
+    /// version has had that variant.
     pub fn named(mut self, variant: &str) -> Self {
         self.options.variant = Some(variant.to_owned());
         self

@@ -11,7 +11,7 @@ use {
     mosaik_machines::{Export, PartName},
     mosaik_peers::{
         discovery::Discovery,
-        util::{PeerId, random_u64, spawn_blocking},
+        util::{PeerId, inspection::node, random_u64, spawn_blocking},
     },
     parking_lot::Mutex,
     std::{collections::BTreeMap, sync::Arc},
@@ -51,7 +51,7 @@ impl Copies {
                 .lock()
                 .get(&(client, number))
                 .map(|held| Arc::clone(&held.export));
-            let why = "the export was interrupted, and must begin again";
+            let why = "the member has restarted, or has waited a minute for this request";
             (
                 number,
                 found.ok_or_else(|| Error::Invalid(why.to_owned()))?,
@@ -88,6 +88,6 @@ impl Copies {
             _expiry: expiry,
         };
         self.0.lock().insert((client, number), held);
-        Ok(Answer::Part(number, part))
+        Ok(Answer::Part(node(&host.group.local_id()), number, part))
     }
 }

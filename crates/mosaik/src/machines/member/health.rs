@@ -180,7 +180,7 @@ fn damaged(why: &str) -> Problem {
         is_error: true,
         detail: format!("this member waits for another's state, because {why}"),
         remedy:
-            "Check the disk, and start the other members. If none has an intact state, put the \
+            "Check the disk, and that the other members run. If none has an intact state, put the \
                  file back and restart, or use `mosaik backup restore`."
                 .to_owned(),
     })

@@ -7,16 +7,33 @@ use {
         service::POLL,
     },
     crate::machines::{
-        Error, Since,
+        Error, Since, Types,
         wire::{Answer, Reading},
     },
     core::sync::atomic::Ordering,
     mosaik_groups::Consistency,
     mosaik_machines::Step,
-    mosaik_peers::util::impl_debug,
-    mosaik_primitives::Digest,
+    mosaik_peers::{dynamic::Value, util::impl_debug},
+    mosaik_primitives::{Digest, shape::Node},
+    std::collections::BTreeSet,
     tokio::time::timeout,
 };
+
+fn check_variant(versions: &[Types], name: &str) -> Result<(), Error> {
+    let variants = versions
+        .iter()
+        .flat_map(|types| match types.command().nodes().first() {
+            Some(Node::Enum(variants)) => &variants[..],
+            _ => &[],
+        });
+    let names: BTreeSet<&str> = variants.map(|variant| &*variant.name).collect();
+    let why = || {
+        Error::Invalid(format!(
+            "the machine's commands have no such variant, only {names:?}"
+        ))
+    };
+    names.contains(name).ok_or_else(why)
+}
 
 impl Host {
     pub(super) async fn history(
@@ -24,10 +41,14 @@ impl Host {
         Reading {
             since,
             sender,
+            variant,
             waits,
         }: Reading,
         closing: impl Future<Output = ()>,
     ) -> Result<Answer, Error> {
+        if let Some(name) = &variant {
+            check_variant(&self.status.borrow().versions, name)?;
+        }
         let mut progress = self.group.shared().progress.subscribe();
         let is_at_end = |since| matches!(since, Since::Cursor(own) if own.index() == self.index.load(Ordering::Relaxed));
         if waits && is_at_end(since) {
@@ -38,10 +59,17 @@ impl Host {
         }
         // A lagging replica would mistake the reader's cursor for one from before a restore.
         let asked = self.ask(ReplicaQuery::History(since, sender), Consistency::Strong);
-        let ReplicaAnswer::History(page) = asked.await? else {
+        let ReplicaAnswer::History(mut page) = asked.await? else {
             unreachable!("the question is for the history");
         };
         let mut versions = self.status.borrow().versions.clone();
+        if let Some(name) = &variant {
+            page.commands.retain(|past| {
+                let types = versions.iter().find(|types| types.id() == past.types);
+                let command = types.map(|types| types.command().decode(&past.command));
+                matches!(command, Some(Ok(Value::Variant(own, _))) if own == *name)
+            });
+        }
         versions.retain(|types| page.commands.iter().any(|past| past.types == types.id()));
         Ok(Answer::History(page, versions))
     }

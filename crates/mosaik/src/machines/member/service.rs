@@ -10,7 +10,9 @@ use {
     bytes::Bytes,
     core::{sync::atomic::Ordering, time::Duration},
     mosaik_groups::Consistency,
-    mosaik_machines::{Batch, Build, Caller, Encoded, Entry, Order, Origin, Refused, Reply, Shard},
+    mosaik_machines::{
+        Batch, Build, Caller, Encoded, Entry, Order, Origin, PartName, Refused, Reply, Shard,
+    },
     mosaik_messaging::functions::Functions,
     mosaik_node::cluster::Keeper,
     mosaik_peers::{
@@ -271,8 +273,11 @@ impl Service {
         lineage: Option<Digest>,
         client: Option<&PeerInfo>,
     ) -> Result<Answer, Error> {
-        if let Request::File(id) = request {
-            return self.file(host, id, client).await;
+        // These need no leader.
+        match request {
+            Request::File(id) => return self.file(host, id, client).await,
+            Request::Export(next @ Some(_)) => return self.part(host, client, next).await,
+            _ => {}
         }
         let active = self.online(host)?;
         Ok(match request {
@@ -298,15 +303,9 @@ impl Service {
                 self.audit(host, client, format_args!("erased the history of"));
                 Answer::Resumed(1)
             }
-            Request::Export(wanted) => {
-                if wanted.is_none() {
-                    self.audit(host, client, format_args!("exported"));
-                }
-                Box::pin(
-                    self.copies
-                        .part(host, &self.discovery, self.id_of(client), wanted),
-                )
-                .await?
+            Request::Export(_) => {
+                self.audit(host, client, format_args!("exported"));
+                self.part(host, client, None).await?
             }
             Request::Version => {
                 host.ask(ReplicaQuery::Nothing, Consistency::Strong).await?;
@@ -375,6 +374,18 @@ impl Service {
                 Answer::Resumed(count)
             }
         })
+    }
+
+    async fn part(
+        &self,
+        host: &Host,
+        client: Option<&PeerInfo>,
+        wanted: Option<(u64, PartName)>,
+    ) -> Result<Answer, Error> {
+        let part = self
+            .copies
+            .part(host, &self.discovery, self.id_of(client), wanted);
+        Box::pin(part).await
     }
 
     /// Supplies a file even while this member does not serve, because members with different

@@ -320,7 +320,7 @@ impl Upkeep {
             Some(rows) => {
                 let write = move |folder: &Folder| folder.write(id, rows.records());
                 let Err(why) = self.with_folder(write).await else {
-                    return tracing::info!("the table's file has been repaired");
+                    return tracing::warn!("the table's file has been repaired");
                 };
                 format!("{damage}, and its replacement cannot be written: {why}")
             }

@@ -404,6 +404,11 @@ fn the_tool_and_a_gateway_read_filter_and_follow_the_history_until_it_is_purged(
     api.ask("GET /machines/sum/history?shard=1")
         .refused(400, "from 0 to 0");
     host.fails("machine history % sum --shard 1", 2, "from 0 to 0");
+    host.fails(
+        "machine history % sum --named clear",
+        2,
+        "only {\"Add\", \"Clear\"}",
+    );
     drop(followed);
 
     let purge = |options| {
