@@ -130,7 +130,7 @@ pub enum Entry {
         process: u64,
         types: Types,
     },
-    /// Like `Activate`, for a migration whose trial has begun at the index `tried`, and has passed.
+    /// Like `Activate`, for a migration whose trial since the mark at the index `tried` has passed.
     Migrate {
         era: u64,
         roll: u64,

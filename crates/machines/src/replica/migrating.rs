@@ -21,11 +21,15 @@ use {
 
 /// For how long a trial's result counts once the member has used it. Later writes lengthen the pause.
 const TRIAL_MS: u64 = 60_000;
+/// Trials that begin within this time share a mark. Otherwise, members that activate at once would
+/// void each other's trials for ever.
+const SHARED_MARK_MS: u64 = 5_000;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Migrating {
-    /// The index of the latest `Try`.
+    /// The index of the latest `Try` that has marked the tables, and its time.
     tried: u64,
+    tried_ms: u64,
     /// The key of the next timer to convert.
     next_timer: Option<Vec<u8>>,
 }
@@ -133,6 +137,13 @@ impl Replica {
         })
     }
 
+    /// Returns the verdict of this member's trial of `types` since the mark.
+    fn verdict(&self, types: &Types) -> Option<&Mutex<Verdict>> {
+        let trial = self.own.trial.as_ref()?;
+        let is_current = (trial.tried, trial.types) == (self.ledger.migrating.tried, types.id());
+        is_current.then_some(&*trial.verdict)
+    }
+
     /// Returns the next entry on the way to a migration.
     pub(super) fn migration_entry(
         &self,
@@ -145,10 +156,8 @@ impl Replica {
             self.ledger.migrating.tried,
             self.own.time_ms,
         );
-        let trial = self.own.trial.as_ref();
-        if let Some(trial) = trial.filter(|trial| (trial.tried, trial.types) == (tried, types.id()))
-        {
-            let mut verdict = trial.verdict.lock();
+        if let Some(verdict) = self.verdict(types) {
+            let mut verdict = verdict.lock();
             match &mut *verdict {
                 Verdict::Running => return Err(Error::Trying),
                 Verdict::Failed(why) => {
@@ -179,10 +188,19 @@ impl Replica {
     }
 
     pub(super) fn begin_trial(&mut self, process: u64, types: Types) -> Result<(), Stopped> {
-        let tried = self.ledger.index;
-        self.ledger.migrating.tried = tried;
-        self.each_table_mut(Rows::mark);
-        if process != self.own.process || self.undo.is_replaying() || self.program.is_none() {
+        let (migrating, now_ms) = (&mut self.ledger.migrating, self.own.time_ms);
+        if now_ms >= migrating.tried_ms.saturating_add(SHARED_MARK_MS) {
+            (migrating.tried, migrating.tried_ms) = (self.ledger.index, now_ms);
+            self.each_table_mut(Rows::mark);
+        }
+        let tried = self.ledger.migrating.tried;
+        let is_running = |verdict: &Mutex<Verdict>| matches!(*verdict.lock(), Verdict::Running);
+        if process != self.own.process
+            || self.undo.is_replaying()
+            || self.program.is_none()
+            || self.needs_migration(&types) != Ok(true)
+            || self.verdict(&types).is_some_and(is_running)
+        {
             return Ok(());
         }
         let (subject, verdict) = (self.subject()?, Arc::new(Mutex::new(Verdict::Running)));

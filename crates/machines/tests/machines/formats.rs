@@ -22,7 +22,7 @@ const PINNED: [(&str, u64); 11] = [
     ("lead", 0x0e56_7619_8700_1e74),
     ("mark", 0x105d_dce3_04ca_ec5d),
     ("roll call", 0x9d0e_780f_0470_d7b7),
-    ("snapshot", 0x32ea_4322_9033_74e6),
+    ("snapshot", 0x6b15_ed38_5739_8f7f),
     ("statement", 0x5d61_600c_a898_6407),
     ("stored", 0xf40c_a6ba_2504_8ee0),
     ("vote", 0x3621_3b12_1ee5_0484),
@@ -31,7 +31,7 @@ const PINNED: [(&str, u64); 11] = [
 const OF_SHARDS: [(&str, u64); 3] = [
     ("exchange", 0x216e_95ff_d12a_bda9),
     ("found shard", 0x684e_0a8e_f0a3_0c58),
-    ("snapshot", 0x60a1_7417_4da8_6e30),
+    ("snapshot", 0x07c7_388d_a5dd_77fe),
 ];
 
 const OF_TIMERS_AND_PANICS: [(&str, u64); 7] = [
@@ -40,14 +40,14 @@ const OF_TIMERS_AND_PANICS: [(&str, u64); 7] = [
     ("published", 0x83b0_d06c_52de_60ab),
     ("resume", 0x5f94_487a_d43b_fde4),
     ("skip", 0x10b6_7a82_9c6e_fb46),
-    ("snapshot", 0x7b17_25b8_39c4_de14),
+    ("snapshot", 0x7c5f_de51_2e11_2b7f),
     ("tick", 0xd3df_a174_ceb0_37c5),
 ];
 
 const OF_TABLES: [(&str, u64); 4] = [
     ("found", 0x90b7_b03a_d8c0_a7f4),
     ("purge", 0xad1b_d5a5_d8f6_de1d),
-    ("snapshot", 0x5968_0f1d_4c9c_6399),
+    ("snapshot", 0x239f_53b2_61c5_633d),
     ("vote", 0xccf6_45ad_099d_8c1e),
 ];
 
@@ -57,7 +57,7 @@ const OF_HISTORY: [(&str, u64); 7] = [
     ("migrate", 0x995f_bd75_437f_99e9),
     ("replay", 0xe40d_5bb8_bb4a_91e3),
     ("retain", 0xd2a0_b45f_6563_2cb2),
-    ("snapshot", 0x7a8a_9ec0_cebe_1e6e),
+    ("snapshot", 0x86e2_b702_3e0c_5108),
     ("steps", 0x9ed5_2688_ffb2_7132),
 ];
 

@@ -265,6 +265,19 @@ pub(crate) fn a_migration_that_fails_is_refused_before_and_after_its_trial() {
 }
 
 #[test]
+fn members_that_activate_at_once_keep_each_others_trials() {
+    let mut group = deployed();
+    let first = tried(&mut group, 2).unwrap();
+    let Entry::Migrate { roll, voters, .. } = first.clone() else {
+        panic!("the trial has passed");
+    };
+    let trial = group.replica(1).activation(2, roll, voters).unwrap();
+    assert!(matches!(trial, Some(Entry::Try { .. })));
+    group.append(trial.unwrap());
+    assert_eq!(group.append(first), Some(Reply::Done));
+}
+
+#[test]
 fn a_migration_is_needed_until_its_rows_and_timers_are_converted() {
     let mut group = deployed();
     let activation = tried(&mut group, 2).unwrap();
