@@ -66,7 +66,10 @@ pub(super) fn put(path: &Path, bytes: &[u8], mode: Mode) -> io::Result<bool> {
 
 pub(super) fn get(path: &Path, max_bytes: u64) -> io::Result<Option<Vec<u8>>> {
     let mut bytes = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(max_bytes).read_to_end(&mut bytes));
+    let read = File::open(path).and_then(|file| {
+        bytes.reserve_exact(file.metadata()?.len().min(max_bytes) as usize);
+        file.take(max_bytes).read_to_end(&mut bytes)
+    });
     Ok(if_found(read)?.map(|_| bytes))
 }
 

@@ -141,9 +141,11 @@ pub(super) fn seal(
             .encrypt(&body)
             .map_err(|error| Failure::new(format!("cannot encrypt: {error}")))?;
     }
-    Ok([&checksum(name, &body).as_bytes()[..], &body]
-        .concat()
-        .into())
+    // A second buffer for each chunk would add much to a server's memory.
+    let sum = checksum(name, &body);
+    body.reserve_exact(blake3::OUT_LEN);
+    body.splice(..0, *sum.as_bytes());
+    Ok(body.into())
 }
 
 /// Returns `None` if the object is damaged. Without a key, an encrypted one stays encrypted.
