@@ -19,6 +19,7 @@ __all__ = [
     "Entries",
     "Guard",
     "Handler",
+    "History",
     "Job",
     "Lock",
     "Machine",
