@@ -179,6 +179,9 @@ async fn unread_data_is_bounded_per_connection() {
     let transport = QuicTransportConfig::builder().send_window(64 << 10);
     let stranger = stranger_using(transport.build()).await;
     let guest = connect(&stranger, first.local().addr(), GOSSIP).await;
+    // The node reads the first stream as a proof of a key, so data in that one would not stay unread.
+    let (mut proof, _answer) = guest.open_bi().await.expect("a stream");
+    proof.finish().expect("the stream is open");
     let written = Arc::new(AtomicUsize::new(0));
     let mut writers = tokio::task::JoinSet::new();
     for _ in 0..20 {
